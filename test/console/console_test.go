@@ -189,6 +189,9 @@ func TestConsole_ShowsClusterState(t *testing.T) {
 	}
 	await(ctx, t, 20*time.Second, "five healthy nodes", level("well")+" && document.querySelectorAll('.node.alive').length === 5")
 
+	await(ctx, t, 10*time.Second, "events about nodes, and none about tables",
+		"/joined the cluster/.test($('events').textContent) && !/table installed/.test($('events').textContent)")
+
 	for i := range 40 {
 		play(t, nodes[i%5].Addrs().Players, fmt.Sprintf("player-%d", i), time.Duration(100+5*i)*time.Millisecond)
 	}

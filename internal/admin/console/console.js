@@ -35,7 +35,8 @@ async function api(path, options = {}) {
   }
   if (!res.ok) {
     const body = await res.json().catch(() => ({}));
-    throw new Error([body.error || res.statusText, body.hint].filter(Boolean).join("; "));
+    // The hint of a 404 suspects a typo, but most names here were clicked.
+    throw new Error([body.error || res.statusText, res.status !== 404 && body.hint].filter(Boolean).join("; "));
   }
   return res;
 }
@@ -129,7 +130,7 @@ function card(n, count) {
   const gone = n.state === "dead", foot = el("footer", {}, `${(n.links || []).length} of ${count - 1} links` + (n.version ? " · " + n.version : ""));
   const path = "api/v1/nodes/" + encodeURIComponent(n.node);
   if (n.state === "alive" && count > 1) foot.append(el("button", { onclick: () => post(path + "/drain", `Move all partitions and players off ${n.node}? It keeps running, empty.`) }, "Drain"));
-  if (n.state === "draining") foot.append(el("button", { onclick: () => post(path + "/undrain", `Let ${n.node} take partitions and players again?`) }, "Undrain"));
+  if (n.state === "draining") foot.append(el("button", { onclick: () => post(path + "/undrain", `Let ${n.node} take partitions and players again?`) }, "Undo drain"));
   const giveUp = () => get(path + "/loss").then((loss) => post(path + "/forget", `Give up ${n.node}? What is lost: ${loss.text}.`), (e) => alert(e.message));
   if (gone) foot.append(el("button", { onclick: giveUp }, "Give up"));
   return el("article", { className: "node " + n.state, style: "--mine:" + colourOf(n.node) },
@@ -217,17 +218,30 @@ function stats(s) {
   charts();
 }
 
-const bad = /dead|suspect|down|lost|refused|panic|slow/;
+const bad = /dead|suspect|down|lost|refused|panic|slow|ailing|minority|blocked|exhausted/;
+const eventNames = { member_joined: "joined the cluster", member_suspect: "does not respond", member_dead: "is down", member_left: "left the cluster",
+  member_draining: "is moving its players to other nodes", link_down: "connection lost", link_up: "connected again", ailing: "unhealthy node",
+  player_revoked: "tokens revoked", player_unrevoked: "revocation undone" };
+const unlinked = new Set(); // the nodes whose link has failed
+
+// isRoutine reports whether an event only follows from others. "gamed cluster events" lists those too.
+function isRoutine(e) {
+  if (e.kind === "link_up") return !unlinked.delete(e.node);
+  return e.kind === "table_installed" || e.kind === "link_down" && e.text === "unwanted";
+}
+
 let seen = 0;
 function event(e) {
   if (e.seq <= seen) { if (e.seq > 1) return; seen = 0; $("events").replaceChildren(); marks.length = 0; } // the node was restarted
   seen = e.seq;
+  if (isRoutine(e)) return;
+  if (e.kind === "link_down") unlinked.add(e.node);
   const wrong = bad.test(e.kind), at = new Date(e.time);
-  const text = e.text === "unwanted" ? "no longer a peer" : e.text;
+  const text = e.kind.startsWith("member_") && e.kind !== "member_refused" ? "" : e.text;
   if (wrong || /joined|draining/.test(e.kind)) marks.push({ t: at / 1000, bad: wrong });
   if (marks.length > 200) marks.shift();
   $("events").prepend(el("li", { className: wrong ? "bad" : "" }, el("time", {}, at.toLocaleTimeString("en-GB")), el("i", { className: "dot", style: "--mine:" + colourOf(e.node) }),
-    el("span", {}, [e.node, e.kind.replaceAll("_", " "), !e.kind.endsWith(e.text) && text].filter(Boolean).join(" · "))));
+    el("span", {}, [e.node, eventNames[e.kind] ?? e.kind.replaceAll("_", " "), text].filter(Boolean).join(" · "))));
   while ($("events").children.length > 200) $("events").lastChild.remove();
 }
 
@@ -270,8 +284,9 @@ function accountButtons(name, output) {
   const send = (to, body) => api(to, { method: "POST", body: JSON.stringify(body) });
   const button = (label, action) => el("button", { id: "player-" + label.toLowerCase(), onclick: async () => {
     try {
-      await action();
-      output.textContent = JSON.stringify(await get(path + "/account"), null, 2);
+      const done = await (await action())?.json?.();
+      const warning = done?.unknown ? `Done, but ${name} is unknown: the cluster had no login and no state under that name.\n` : "";
+      output.textContent = warning + JSON.stringify(await get(path + "/account"), null, 2);
     } catch (err) { output.textContent = err.message; }
   } }, label);
 
