@@ -24,6 +24,7 @@ type Spec struct {
 	// Commands are the usage lines of generated commands, such as "player kick PLAYER". An operation has none if its command is written
 	// by hand, to print a table or to wait for progress.
 	Commands []string
+	Outcome  string // what such a command prints after an [Action]; %s stands for its argument
 
 	Roles      []Role // a token needs one of these, or a role that includes one. Only the public health checks have none
 	Audit      string // the action's name in the audit log; "": not logged, which only GET may be
@@ -90,8 +91,14 @@ func newAction[Request any](spec Spec) Action[Request] {
 
 // Done is the response to a request that changes something.
 type Done struct {
-	Action string `json:"action"`
-	Target string `json:"target"` // the node, player or topic
+	Action    string `json:"action"`
+	Target    string `json:"target"`            // the node, player or topic
+	IsUnknown bool   `json:"unknown,omitempty"` // the action took effect, but the cluster had no login and no state of this player
+}
+
+// WithResponse returns the action as an operation, for a handler or a caller that needs its [Done].
+func (op Action[Request]) WithResponse() Operation[Request, Done] {
+	return Operation[Request, Done](op)
 }
 
 // Stream is an operation that responds with server-sent events, each of which is an Item.

@@ -38,6 +38,7 @@ var (
 	KickPlayer = newAction[string](Spec{
 		ID: "Kick", Route: "POST /api/v1/players/{id}/kick", Target: playerTarget, Roles: []Role{Operator}, Audit: "kick",
 		Commands:    []string{"player kick PLAYER"},
+		Outcome:     "The session of %s has ended.",
 		Summary:     "End a player's session",
 		Description: "The player leaves all topics, and the socket gets GOAWAY kicked. The player can log in again.",
 	})
@@ -69,6 +70,7 @@ var (
 	ErasePlayer = newAction[string](Spec{
 		ID: "Erase", Route: "POST /api/v1/players/{id}/erase", Target: playerTarget, Roles: []Role{Admin, Backend}, Audit: "erase",
 		Commands: []string{"player erase PLAYER"},
+		Outcome:  "%s is erased.",
 		Summary:  "Delete a player permanently",
 		Description: `Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory,
 copies and store. Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays.
@@ -89,6 +91,7 @@ var (
 	CloseRoom = newAction[string](Spec{
 		ID: "CloseRoom", Route: "POST /api/v1/rooms/{id}/close", Target: roomTarget, Roles: []Role{Operator}, Audit: "close",
 		Commands:    []string{"room close TOPIC"},
+		Outcome:     "%s is closed.",
 		Summary:     "Close a room",
 		Description: "Its members leave it. Its state and timers stay, so this does not end a show: use the host's page for that.",
 	})
@@ -99,6 +102,7 @@ var (
 	Release = newAction[string](Spec{
 		ID: "Release", Route: "POST /api/v1/entities/{id}/release", Target: entityTarget, Roles: []Role{Operator}, Audit: "release",
 		Commands: []string{"player release PLAYER", "room release TOPIC"},
+		Outcome:  "%s is released from quarantine.",
 		Summary:  "Let a quarantined handler run again",
 		Description: `A handler that has killed a node is quarantined, and gamed check names it. A new build releases it automatically, as
 soon as all nodes run that build and none is missing. Release it by hand if the cause was outside the code, such as too little memory.
@@ -228,12 +232,14 @@ var (
 	RetryLetter = newAction[string](Spec{
 		ID: "RetryLetter", Route: "POST /api/v1/deadletters/{id}/retry", Target: letterTarget, Roles: []Role{Operator}, Audit: "retry",
 		Commands:    []string{"cluster deadletters retry ID"},
+		Outcome:     "Dead letter %s is being retried.",
 		Summary:     "Retry a dead letter",
 		Description: "If the receiver rejects it again, it is listed with a new id.",
 	})
 	DropLetter = newAction[string](Spec{
 		ID: "DropLetter", Route: "POST /api/v1/deadletters/{id}/drop", Target: letterTarget, Roles: []Role{Admin}, Audit: "drop",
 		Commands: []string{"cluster deadletters drop ID"},
+		Outcome:  "Dead letter %s is dropped.",
 		Summary:  "Delete a dead letter",
 		Description: `Deletes a dead letter permanently. If it carries a payment, that money is lost.
 A message that waits for an upgrade is rejected instead: it returns to its sender's handler, or becomes a dead letter.`,

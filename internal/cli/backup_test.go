@@ -269,7 +269,17 @@ func TestSupportCommands_InspectAndErase(t *testing.T) {
 		t.Errorf("account of bob = %s, want the link to robert and the ban", got)
 	}
 
-	nodes[1].ask(t, cmdkit.ExitOK, "erase", "ann")
+	for line, want := range map[string]string{"ban typo --for 7d": "typo is unknown", "erase typo -o json": `"unknown": true`} {
+		if got := nodes[0].ask(t, cmdkit.ExitOK, strings.Fields(line)...); !strings.Contains(got, want) {
+			t.Errorf("%s = %s, want %q", line, got, want)
+		}
+	}
+	if got := nodes[0].ask(t, cmdkit.ExitOK, "events"); !strings.Contains(got, "player_banned") {
+		t.Errorf("events = %s, want the ban", got)
+	}
+	if got := nodes[1].ask(t, cmdkit.ExitOK, "erase", "ann"); got != "ann is erased.\n" {
+		t.Errorf("erase = %q, want a confirmation without a warning", got)
+	}
 	nodes[0].ask(t, cmdkit.ExitProblem, "state", "ann")
 	for _, n := range nodes {
 		n.kill()

@@ -24,6 +24,8 @@ const (
 type Summary struct {
 	Presence Presence
 	Account  accounts.State
+
+	HasOnlyAccount bool `msgpack:",omitempty"` // only a ban or an erasure is stored, which an operator can cause for any name
 }
 
 // SummaryOf summarizes a player's state, which may be nil.
@@ -35,7 +37,10 @@ func SummaryOf(s state.Sections) (out Summary) {
 	switch {
 	case HasSession(s), s[state.LoggedInSection] != nil, out.Account.Link != accounts.NotLinked:
 		out.Presence = HasLoggedIn
-	case out.Account != accounts.State{}, slices.ContainsFunc(slices.Collect(sched.Keys(s)), isState):
+	case slices.ContainsFunc(slices.Collect(sched.Keys(s)), isState):
+		out.Presence = HasState
+	case out.Account != accounts.State{}:
+		out.HasOnlyAccount = true
 		out.Presence = HasState
 	}
 	return out

@@ -23,9 +23,9 @@ var accountQuery = newQuery("account", (*Service).handleAccountCommand)
 func init() {
 	implement(admin.GetAccount, (*Service).Account)
 	implement(admin.LinkGuest, (*Service).Link)
-	implementAction(admin.ErasePlayer, (*Service).Erase)
-	implementAction(admin.BanPlayer, (*Service).Ban)
-	implementAction(admin.UnbanPlayer, (*Service).Unban)
+	implementPlayerAction(admin.ErasePlayer, "player_erased", (*Service).Erase)
+	implementPlayerAction(admin.BanPlayer, "player_banned", (*Service).Ban)
+	implementPlayerAction(admin.UnbanPlayer, "player_unbanned", (*Service).Unban)
 }
 
 // accountRequest is one attempt of a command that links, erases or bans a player.

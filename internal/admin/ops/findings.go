@@ -81,7 +81,7 @@ func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 		findings = append(findings, admin.Finding{
 			Level: admin.Critical,
 			Text:  admin.Plural(count, "partition") + " without a second disk: durable calls are rejected until a copy has caught up",
-			Todo:  "If no other node is available for that, start or undrain one.",
+			Todo:  "If no other node is available for that, start one, or use gamed node drain --undo.",
 		})
 	}
 	return findings

@@ -61,7 +61,7 @@ func (s *Service) Run(ctx context.Context) {
 
 	background.Go(func() { s.drainWhenDecommissioned(ctx) })
 	background.Go(func() { s.exchangeMarks(ctx) })
-	background.Go(func() { s.recordRepairs(ctx) })
+	background.Go(func() { s.recordStoreEvents(ctx) })
 	if s.opt.Config.HasAuthentication() {
 		background.Go(func() { s.followRevocations(ctx) })
 	}

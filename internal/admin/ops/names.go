@@ -140,3 +140,37 @@ func (s *Service) handlePlayerSummary(ctx context.Context, r playerRequest) (pla
 	}
 	return player.SummaryOf(sections), err
 }
+
+// implementPlayerAction is implementAction for an action on a player. It records an event of the given kind, and its response says whether
+// the player was unknown. It looks the name up in a query of its own, which an owner of version 0.3 understands too.
+func implementPlayerAction[Request string | admin.BanRequest](
+	op admin.Action[Request], eventKind string, act func(*Service, context.Context, Request) error,
+) {
+	implement(op.WithResponse(), func(s *Service, ctx context.Context, request Request) (admin.Done, error) {
+		target, _ := any(request).(string)
+		if ban, ok := any(request).(admin.BanRequest); ok {
+			target = ban.Player
+		}
+		done := admin.Done{Action: op.Audit, Target: target, IsUnknown: s.isUnknown(ctx, target)}
+		if err := act(s, ctx, request); err != nil {
+			return done, err
+		}
+
+		if op.Spec == admin.ErasePlayer.Spec {
+			target = "" // viewers can read the events
+		}
+		s.RecordEvent(eventKind, s.router.Self().Name, fmt.Sprintf("%.80s", target))
+		return done, nil
+	})
+}
+
+// isUnknown reports whether the cluster certainly has no login and no state of a player. A slow owner must not hold up a revocation.
+func (s *Service) isUnknown(ctx context.Context, text string) bool {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
+	defer cancel()
+	candidates, _ := s.opt.Logins().Candidates(text)
+	return !slices.ContainsFunc(candidates, func(name string) bool {
+		summary, err := s.summarizePlayer(ctx, name)
+		return err != nil || summary.Presence != player.Unknown && !summary.HasOnlyAccount
+	})
+}

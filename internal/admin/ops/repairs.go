@@ -16,10 +16,19 @@ type repairLog struct{ lastAt atomic.Pointer[time.Time] }
 
 const repairsShownFor = 24 * time.Hour
 
-// recordRepairs records an event for new repairs, at most one every two seconds.
-func (s *Service) recordRepairs(ctx context.Context) {
+// recordStoreEvents records an event when the store fails or recovers, and for new repairs. It looks every two seconds.
+func (s *Service) recordStoreEvents(ctx context.Context) {
 	recorded := int64(0)
+	wasFailing := false
 	for now := range wait.Ticks(ctx, 2*time.Second) {
+		failure := s.core.Partitions.StoreFailure()
+		if failure != nil && !wasFailing {
+			s.RecordEvent("store_down", s.router.Self().Name, "durable calls are rejected: "+failure.Error())
+		} else if failure == nil && wasFailing {
+			s.RecordEvent("store_recovered", s.router.Self().Name, "")
+		}
+		wasFailing = failure != nil
+
 		if count := s.core.StoreWriter.RepairedCount(); count > recorded {
 			s.repairs.lastAt.Store(&now)
 			s.RecordEvent("repaired", s.router.Self().Name, fmt.Sprintf("%d entities were taken from other nodes' files", count-recorded))

@@ -33,8 +33,8 @@ var (
 )
 
 func init() {
-	implementAction(admin.RevokeTokens, (*Service).Revoke)
-	implementAction(admin.UnrevokeTokens, (*Service).Unrevoke)
+	implementPlayerAction(admin.RevokeTokens, "player_revoked", (*Service).Revoke)
+	implementPlayerAction(admin.UnrevokeTokens, "player_unrevoked", (*Service).Unrevoke)
 	implement(admin.ListRevocations, (*Service).Revocations)
 }
 

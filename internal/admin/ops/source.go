@@ -31,7 +31,7 @@ var (
 func init() {
 	implement(admin.Locate, (*Service).Locate)
 	implement(admin.GetPlayer, (*Service).Player)
-	implementAction(admin.KickPlayer, (*Service).Kick)
+	implementPlayerAction(admin.KickPlayer, "player_kicked", (*Service).Kick)
 	implementAction(admin.CloseRoom, (*Service).CloseRoom)
 	implement(admin.GetRecovery, (*Service).Recovery)
 	implementAction(admin.Recover, (*Service).Recover)

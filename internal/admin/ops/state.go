@@ -37,6 +37,8 @@ func init() {
 func (s *Service) PlayerState(ctx context.Context, q admin.PlayerStateQuery) (json.RawMessage, error) {
 	parts, err := askOwnerOfPlayer(ctx, s, playerStateQuery, q.Player)
 	switch {
+	case errors.Is(err, admin.ErrNotFound) && !s.isUnknown(ctx, q.Player):
+		return nil, admin.WithHint(err, "the player exists, but has no state yet")
 	case err != nil:
 		return nil, err
 	case q.Topic == "":

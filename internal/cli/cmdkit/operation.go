@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
+	"io"
 	"reflect"
 	"strings"
 
@@ -48,12 +50,30 @@ func newOperationCommand(e *Process, spec *admin.Spec, use string) *cobra.Comman
 			request.Params[name] = *value
 		}
 
+		if spec.Response == reflect.TypeFor[admin.Done]() {
+			var done admin.Done
+			if err := spec.Send(ctx, client, request, &done); err != nil {
+				return err
+			}
+			return output.PrintJSONOrText(e.Stdout, done, func(w io.Writer) {
+				fmt.Fprintln(w, strings.ReplaceAll(cmp.Or(spec.Outcome, "Done."), "%s", request.Params["id"]))
+				WarnIfUnknown(w, done)
+			})
+		}
+
 		var response json.RawMessage
-		err := spec.Send(ctx, client, request, &response)
-		if err != nil || output.Format == "text" && spec.Response == reflect.TypeFor[admin.Done]() {
+		if err := spec.Send(ctx, client, request, &response); err != nil {
 			return err
 		}
 		return PrintJSON(e.Stdout, response)
 	})
 	return cmd
+}
+
+// WarnIfUnknown tells an operator who may have mistyped a player's name.
+func WarnIfUnknown(w io.Writer, done admin.Done) {
+	if done.IsUnknown {
+		fmt.Fprintf(w, "Warning: %s is unknown: the cluster had no login and no state under that name. Check the spelling.\n",
+			Printable(done.Target))
+	}
 }

@@ -77,7 +77,7 @@ func newBan(e *cmdkit.Process) *cobra.Command {
 		Long: `Ends the player's session, and rejects logins with the code banned and your reason. The state stays, and payments still arrive.
 The ban replaces an earlier one, and survives erase and link. It cannot keep somebody from becoming a new guest.
 It needs the role operator or backend, and is logged.`,
-		Example: `  gamed player ban ann --reason insults --for 72h
+		Example: `  gamed player ban ann --reason insults --for 3d
   gamed player ban ann --undo`,
 		Args: cmdkit.ArgsFromUsage,
 	}
@@ -90,25 +90,28 @@ It needs the role operator or backend, and is logged.`,
 	a := cmdkit.AddAdminClient(cmd, e)
 	out := cmdkit.AddOutput(cmd)
 	cmd.RunE = cmdkit.Action(func(cmd *cobra.Command, args []string) (err error) {
+		var done admin.Done
 		state := "banned"
 		switch {
 		case *isUndo:
 			state = "not banned"
-			err = admin.UnbanPlayer.Call(cmd.Context(), a, args[0])
+			done, err = admin.UnbanPlayer.WithResponse().Call(cmd.Context(), a, args[0])
 		case *duration > 0:
 			ban := admin.Ban{Reason: *reason, Until: time.Now().Add(*duration)}
-			err = admin.BanPlayer.Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: ban})
+			done, err = admin.BanPlayer.WithResponse().Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: ban})
 		case cmd.Flags().Changed("for"):
 			err = cmdkit.UsageError(errors.New("--for must be positive: leave it out for a permanent ban"))
 		default:
-			err = admin.BanPlayer.Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: admin.Ban{Reason: *reason}})
+			done, err = admin.BanPlayer.WithResponse().Call(cmd.Context(), a, admin.BanRequest{Player: args[0], Body: admin.Ban{Reason: *reason}})
 		}
 		if err != nil {
 			return err
 		}
 
-		return out.PrintJSONOrText(e.Stdout, map[string]any{"player": args[0], "banned": !*isUndo}, func(w io.Writer) {
+		result := map[string]any{"player": args[0], "banned": !*isUndo, "unknown": done.IsUnknown}
+		return out.PrintJSONOrText(e.Stdout, result, func(w io.Writer) {
 			fmt.Fprintf(w, "%s is %s.\n", args[0], state)
+			cmdkit.WarnIfUnknown(w, done)
 		})
 	})
 	return cmd

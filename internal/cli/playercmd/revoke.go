@@ -65,12 +65,15 @@ The revocation is stored like a game's durable state. It lasts until --undo; tha
 			action = admin.UnrevokeTokens
 			state = "not revoked"
 		}
-		if err := action.Call(cmd.Context(), a, player); err != nil {
+		done, err := action.WithResponse().Call(cmd.Context(), a, player)
+		if err != nil {
 			return err
 		}
 		player = strings.TrimPrefix(player, auth.ByName)
-		return out.PrintJSONOrText(e.Stdout, map[string]any{"player": player, "revoked": !*isUndo}, func(w io.Writer) {
+		result := map[string]any{"player": player, "revoked": !*isUndo, "unknown": done.IsUnknown}
+		return out.PrintJSONOrText(e.Stdout, result, func(w io.Writer) {
 			fmt.Fprintf(w, "The tokens of %s are %s.\n", player, state)
+			cmdkit.WarnIfUnknown(w, done)
 		})
 	})
 	return cmd
