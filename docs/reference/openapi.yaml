@@ -1025,6 +1025,9 @@ components:
         target:
           type: string
           description: the node, player or topic
+        unknown:
+          type: boolean
+          description: the action took effect, but the cluster had no login and no state of this player
     Event:
       type: object
       description: Event is something that happened in the cluster, as this node saw it.
