@@ -20,7 +20,8 @@ func (s *liveShow) openRun(hasRulings bool) {
 	kind := pick(w.rnd, trivia.Points, trivia.Elimination)
 	show := trivia.Show{Prize: 1000, Pause: 0.5,
 		Rules: trivia.Rules{Kind: kind, HasPages: true, HasExport: true, IsManual: hasRulings, NeedsApproval: hasRulings}}
-	s.record = &check.ShowRecord{Topic: s.host.topic, HasExactTimes: true,
+	followsPowerCut := s.record != nil && (s.record.HasPowerCut || s.record.FollowsPowerCut)
+	s.record = &check.ShowRecord{Topic: s.host.topic, HasExactTimes: true, FollowsPowerCut: followsPowerCut,
 		Show: check.Show{Prize: show.Prize, Grace: gracePeriod, HasPages: true, IsForPoints: kind == trivia.Points}}
 
 	void := w.rnd.IntN(showQuestions + 1) // never all questions, or the cheaters would win too

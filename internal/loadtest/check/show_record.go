@@ -18,7 +18,10 @@ type ShowRecord struct {
 	// HasPowerCut means that all replicas of some partitions died, and these partitions restarted from the store. That may roll back the last
 	// second, so pushes may be missing or come again, and new sessions may be lost. It excuses nothing else.
 	HasPowerCut bool
-	Resumes     int // how often the host resumed the show after a long outage had paused it
+	// FollowsPowerCut means that there was one in an earlier show of this room. A member of that time gets "state" instead of a replay at
+	// every resume, because the room cannot know whether the first one has arrived.
+	FollowsPowerCut bool
+	Resumes         int // how often the host resumed the show after a long outage had paused it
 	// Stopped contains the nodes that were paused for a while.
 	Stopped []string
 	// Late is how late the load generators woke up for scheduled calls. When they are late, the times in the record are late too.

@@ -82,6 +82,9 @@ func (j *showJudge) checkAndMergeStreams() {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
 		for _, v := range p.Pushes {
 			want, known := next[v.Topic]
+			if j.FollowsPowerCut && v.Topic == j.Topic && v.Event == "state" {
+				next[v.Topic] = max(want, v.Offset+1)
+			}
 			if v.Offset == 0 || !known || v.Event == "state" { // "state" repeats an offset; the next push reveals any gap
 				continue
 			}
