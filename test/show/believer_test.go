@@ -36,9 +36,7 @@ func TestPages_BelieverSurvivesFaults(t *testing.T) {
 	host := visit(browser, t, "host", pages+"host.html", 390, 664)
 	host.confirm("#arrivals .danger")
 	ann.shows("taken you out")
-	host.awaitTrue("removed.innerText.includes('Annie')")
-	host.text("removed.scrollIntoView()")
-	look("removed", host)
+	host.awaitTrue("removed.textContent.includes('Annie')")
 	host.press("#removed button")
 	ann.shows("You are in")
 

@@ -169,7 +169,8 @@ export const languages = {
     askNewName: "A new name for {nick}:",
     ban: "Remove",
     confirmBan: "Take {nick} out of this show?",
-    removedPlayers: "Removed players. They return with their points, but a question that they miss counts as not answered.",
+    removedPlayers: "Removed players",
+    unbanHint: "They return with their points, but a question that they miss counts as not answered.",
     unban: "Let back in",
   },
 
@@ -330,7 +331,8 @@ export const languages = {
     askNewName: "Neuer Name für {nick}:",
     ban: "Entfernen",
     confirmBan: "{nick} aus dieser Show nehmen?",
-    removedPlayers: "Entfernte Spieler. Sie kehren mit ihren Punkten zurück, aber verpasste Fragen gelten als nicht beantwortet.",
+    removedPlayers: "Entfernte Spieler",
+    unbanHint: "Sie kehren mit ihren Punkten zurück, aber verpasste Fragen gelten als nicht beantwortet.",
     unban: "Wieder zulassen",
   },
 
@@ -491,7 +493,8 @@ export const languages = {
     askNewName: "Nuevo nombre para {nick}:",
     ban: "Expulsar",
     confirmBan: "¿Expulsar a {nick} del concurso?",
-    removedPlayers: "Jugadores expulsados. Vuelven con sus puntos, pero las preguntas que se pierdan cuentan como no respondidas.",
+    removedPlayers: "Jugadores expulsados",
+    unbanHint: "Vuelven con sus puntos, pero las preguntas que se pierdan cuentan como no respondidas.",
     unban: "Readmitir",
   },
 
@@ -652,7 +655,8 @@ export const languages = {
     askNewName: "Nouveau nom pour {nick} :",
     ban: "Exclure",
     confirmBan: "Exclure {nick} de ce quiz ?",
-    removedPlayers: "Joueurs exclus. Ils reviennent avec leurs points, mais une question manquée compte comme sans réponse.",
+    removedPlayers: "Joueurs exclus",
+    unbanHint: "Ils reviennent avec leurs points, mais une question manquée compte comme sans réponse.",
     unban: "Réadmettre",
   },
 };
