@@ -18,8 +18,8 @@ type ShowRecord struct {
 	// HasPowerCut means that all replicas of some partitions died, and these partitions restarted from the store. That may roll back the last
 	// second, so pushes may be missing or come again, and new sessions may be lost. It excuses nothing else.
 	HasPowerCut bool
-	// FollowsPowerCut means that there was one in an earlier show of this room. A member of that time gets "state" instead of a replay at
-	// every resume, because the room cannot know whether the first one has arrived.
+	// FollowsPowerCut means that there was one in an earlier show of this room. A member of that time may get "state" instead of a replay
+	// once more, because the room cannot tell whether the offset of its next resume is one that the power cut undid.
 	FollowsPowerCut bool
 	Resumes         int // how often the host resumed the show after a long outage had paused it
 	// Stopped contains the nodes that were paused for a while.
