@@ -78,7 +78,7 @@ type Identity struct {
 
 	// IssuedAt is when the token was issued. After "gamed player revoke", only tokens issued later are valid, and the zero value is rejected.
 	IssuedAt time.Time
-	// ExpiresAt is when the token expires. 30 s later, an open socket can no longer use its role. The zero value means never.
+	// ExpiresAt is when the token expires. 30 s later, a token with a role can neither call nor log in. The zero value means never.
 	ExpiresAt time.Time
 }
 

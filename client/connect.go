@@ -315,10 +315,6 @@ func (c *Client) handleWelcome(l *link, w protocol.Welcome) error {
 
 // handleDisconnect removes the connection after it broke. It returns why the client must end, or nil when it should reconnect.
 func (c *Client) handleDisconnect(l *link, cause error) (fatal error) {
-	if g, ok := errors.AsType[*GoawayError](cause); ok && g.Final() && !c.allowTokenRenewal(g) {
-		fatal = g
-	}
-
 	l.conn.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -336,7 +332,10 @@ func (c *Client) handleDisconnect(l *link, cause error) (fatal error) {
 
 	c.opts.Logger.Debug("connection ended", "addr", l.addr, "err", cause)
 	c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnDisconnect, cause))
-	return fatal
+	if g, ok := errors.AsType[*GoawayError](cause); ok && g.Final() {
+		return g
+	}
+	return nil
 }
 
 // handleGoaway turns a GOAWAY into an error and remembers the other nodes that it names.

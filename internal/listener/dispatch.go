@@ -49,7 +49,10 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 // admitCall reports whether a well-formed call of any dialect may go to the handler.
 func (c *Conn) admitCall(in *readState, ref uint64) bool {
 	if c.token != nil && c.token.hasExpiredRole() {
-		in.stopWithGoaway(protocol.CodeExpiredToken, "the token has expired")
+		// Go clients take expired_token on an open socket as final, even with a token function. So the next login decides.
+		in.mustStop = true
+		in.closeInfo = closeInfo{reason: reasonOf(protocol.CodeExpiredToken), code: protocol.CodeUnavailable,
+			text: "the token has expired: log in again"}
 		return false
 	}
 	return !c.srv.rate.IsLimited() || c.chargeRateLimit(in, protocol.KindCall, ref)

@@ -47,10 +47,11 @@ func (c *Conn) handleHello(in *readState, body []byte) {
 	}
 }
 
-// The reasons to reject a HELLO without asking Options.Authenticate. Their texts go to clients.
+// The reasons to reject a HELLO besides those of Options.Authenticate. Their texts go to clients.
 var (
 	errName    = errors.New("a name is 1 to 64 of A-Z a-z 0-9 _ . -")
 	errNoToken = errors.New("a token is needed")
+	errExpired = errors.New("the token has expired")
 	errSubject = errors.New("the token's subject is not a valid player name")
 )
 
@@ -76,6 +77,9 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	}
 	if !protocol.ValidPlayer(id.Player) {
 		return protocol.CodeBadToken, errSubject
+	}
+	if id.hasExpiredRole() { // a program's own check may accept it, and the client would then reconnect at every call
+		return protocol.CodeExpiredToken, errExpired
 	}
 
 	c.player = id.Player

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,13 +18,19 @@ import (
 	"gamed/internal/testkit"
 )
 
-// The node's token check lets expired tokens log in, so the test need not wait for a token to expire on its socket.
+// A token here is PLAYER,ROLE,TTL. The TTL begins at its first login, and includes the tolerated clock skew.
 func TestRole_EndsWithItsToken(t *testing.T) {
 	t.Parallel()
+	var ends sync.Map
+	awaitEnd := func(t *testing.T, token string) {
+		end, _ := ends.Load(token)
+		testkit.Await(t, "the token's end", func() bool { return time.Now().After(end.(time.Time)) })
+	}
 	addr := serve(t, gamed.Options{Games: games.With(), CheckToken: func(_ context.Context, token string) (gamed.Identity, error) {
 		fields := strings.Split(token, ",")
 		ttl, err := time.ParseDuration(fields[2])
-		return gamed.Identity{Player: fields[0], Role: fields[1], ExpiresAt: time.Now().Add(ttl)}, err
+		end, _ := ends.LoadOrStore(token, time.Now().Add(ttl))
+		return gamed.Identity{Player: fields[0], Role: fields[1], ExpiresAt: end.(time.Time).Add(-auth.Skew)}, err
 	}})
 
 	t.Run("host's page", func(t *testing.T) {
@@ -40,12 +47,13 @@ func TestRole_EndsWithItsToken(t *testing.T) {
 		defer conn.Close()
 		conn.SetDeadline(time.Now().Add(testkit.Timeout))
 		replies := bufio.NewScanner(conn)
-		for _, command := range []string{"hello bob,banker,-1m", "deposit 1"} {
+		for _, command := range []string{"hello bob,banker,3s", "deposit 1"} {
 			fmt.Fprintln(conn, command)
 			replies.Scan()
+			awaitEnd(t, "bob,banker,3s")
 		}
-		if got := replies.Text(); !strings.Contains(got, "expired_token") {
-			t.Errorf("the node replied %q, want expired_token", got)
+		if got := replies.Text(); !strings.Contains(got, "the token has expired: log in again") {
+			t.Errorf("the node replied %q, want a request to log in again", got)
 		}
 	})
 
@@ -63,9 +71,14 @@ func TestRole_EndsWithItsToken(t *testing.T) {
 			}
 			deposit := []any{"call", 1, "bank:", "deposit", map[string]any{"amount": 1}}
 
-			doAndAwait(t, connect("thief", "banker,-1m"), "lost", "expired_token", deposit...)
-			doAndAwait(t, connect("renewed", "banker,-1m", "banker,1h"), "reply", "ok", deposit...)
-			doAndAwait(t, connect("demoted", "banker,-1m", ",1h"), "reply", "forbidden", deposit...)
+			thief := connect("thief", "banker,3s")
+			renewed := connect("renewed", "banker,3s", "banker,1h")
+			demoted := connect("demoted", "banker,3s", ",1h")
+			awaitEnd(t, lib.name+"demoted,banker,3s")
+
+			doAndAwait(t, thief, "lost", "expired_token", deposit...)
+			doAndAwait(t, renewed, "reply", "ok", deposit...)
+			doAndAwait(t, demoted, "reply", "forbidden", deposit...)
 			doAndAwait(t, connect("guest", "guest,-1m"), "reply", "forbidden", deposit...)
 			doAndAwait(t, connect("player", ",-1m"), "reply", "ok", "call", 1, "bank:", "balance", map[string]any{})
 		})
