@@ -78,7 +78,7 @@ type Config struct {
 	TLSKey        string   `key:"tls-key" arg:"FILE" doc:"private key of --tls-cert"`
 	Domain        string   `key:"domain" arg:"NAME" doc:"get and renew a certificate for this name by ACME, and agree to the authority's terms. For a single node with --data-dir; --listen then defaults to port 443 of all addresses"`
 	ACMEDirectory string   `key:"acme-directory" arg:"URL" default:"https://acme-v02.api.letsencrypt.org/directory" doc:"the certificate authority for --domain"`
-	WebOrigins    []string `key:"web-origins" shared:"true" arg:"URL,…|*" doc:"pages that may connect by WebSocket, such as https://play.example.com or https://*.example.com, in addition to the pages of the host that players connect to"`
+	WebOrigins    []string `key:"web-origins" shared:"true" arg:"URL,…|*" doc:"pages that may connect by WebSocket, such as https://play.example.com or https://*.example.com, in addition to the node's own; without it, all pages of the host that players connect to"`
 	ProxyNetworks []string `key:"proxy-networks" shared:"true" arg:"CIDR,…" doc:"networks of load balancers and web proxies. They identify the client by a PROXY protocol header (version 1 or 2) or X-Forwarded-For, and need no TLS"`
 
 	AdminTokenFile string `key:"admin-token-file" heading:"Cluster security" arg:"FILE" doc:"bearer tokens that the admin port requires, lines of ROLE NAME TOKEN (needed beyond loopback)"`

@@ -33,11 +33,13 @@ type httpClient struct {
 	exchange *httpExchange
 }
 
-func (c httpClient) IsSecure() bool        { return c.exchange.isSecure }
-func (c httpClient) Host() string          { return c.exchange.conn.requestedHost(c.request) }
-func (c httpClient) IsOriginAllowed() bool { return c.srv.acceptsOrigin(c.origin(), c.Host()) }
-func (c httpClient) ReportOrigin() string  { return c.srv.reportRefusedOrigin(c.origin(), c.Host()) }
-func (c httpClient) ReportGuestLimit()     { c.srv.countAndLogRefusal(c.addr(), refuseGuest) }
+func (c httpClient) IsSecure() bool { return c.exchange.isSecure }
+func (c httpClient) Host() string   { return c.exchange.conn.requestedHost(c.request) }
+func (c httpClient) IsOriginAllowed() bool {
+	return c.srv.acceptsOrigin(c.origin(), c.Host(), c.IsSecure())
+}
+func (c httpClient) ReportOrigin() string { return c.srv.reportRefusedOrigin(c.origin(), c.Host()) }
+func (c httpClient) ReportGuestLimit()    { c.srv.countAndLogRefusal(c.addr(), refuseGuest) }
 
 func (c httpClient) AllowRequest() bool {
 	return c.srv.guestLimiter.allowRequest(c.addr(), c.srv.clock.now())

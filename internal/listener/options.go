@@ -61,7 +61,8 @@ type Options struct {
 	ProxyNetworks []netip.Prefix
 
 	// WebOrigins are the web pages that may connect by WebSocket, in the form that browsers send: https://play.example.com. "*" allows
-	// all pages. Pages of the host that the client connects to may always connect, and so may programs that send no origin.
+	// all pages. The node's own pages may always connect, and so may programs that send no origin. If the list is empty, so may pages
+	// from other ports of the host that the client connects to.
 	WebOrigins []string
 	// LoopbackOrigins also allows all pages on the browser's own machine. It is for development.
 	LoopbackOrigins bool

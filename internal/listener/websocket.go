@@ -3,6 +3,7 @@ package listener
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -100,7 +101,7 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 
 // upgradeToWebSocket responds to a WebSocket upgrade request. rawHeader is the text of r. If it returns false, the connection closes.
 func (c *Conn) upgradeToWebSocket(r *http.Request, rawHeader []byte) (ok bool) {
-	if origin, host := r.Header.Get("Origin"), c.requestedHost(r); !c.srv.acceptsOrigin(origin, host) {
+	if origin, host := r.Header.Get("Origin"), c.requestedHost(r); !c.srv.acceptsOrigin(origin, host, c.clientUsedTLS(r)) {
 		return c.closeWithHTTPError(http.StatusForbidden, c.srv.reportRefusedOrigin(origin, host))
 	}
 	if c.proxy == proxyHTTP && c.srv.shutdownClose.Load() != nil { // the proxy then tries another node; it could not read a GOAWAY
@@ -166,7 +167,7 @@ func (c *Conn) respondAndClose(httpResponse []byte, e closeInfo) (keepReading bo
 
 // acceptsOrigin reports whether a web page may connect. Browsers send the page's origin, and scripts cannot change it. Without this
 // check, any page that a player opens could play in the player's name. Programs that are not browsers send no origin.
-func (s *Server) acceptsOrigin(origin, host string) bool {
+func (s *Server) acceptsOrigin(origin, host string, usedTLS bool) bool {
 	if origin == "" || slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return matchesOrigin(o, origin) }) {
 		return true
 	}
@@ -181,7 +182,19 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 	}
 
 	own, err := url.Parse("//" + host)
-	return err == nil && strings.EqualFold(page.Hostname(), own.Hostname())
+	if err != nil || !strings.EqualFold(page.Hostname(), own.Hostname()) {
+		return false
+	}
+	if len(s.opt.WebOrigins) == 0 {
+		return true
+	}
+
+	// An operator who lists origins does not trust other servers on this host.
+	scheme, port := "http", "80"
+	if usedTLS {
+		scheme, port = "https", "443"
+	}
+	return page.Scheme == scheme && cmp.Or(page.Port(), port) == cmp.Or(own.Port(), port)
 }
 
 func isLoopbackHost(host string) bool {

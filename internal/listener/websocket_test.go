@@ -322,7 +322,8 @@ func TestWebRequests(t *testing.T) {
 		"a file":                {nil, webRequest("Origin: null"), 403},
 		"listed":                {[]string{"https://x.example", "https://evil.example.com"}, webRequest(other), 101},
 		"not listed":            {[]string{"https://x.example"}, webRequest(other), 403},
-		"same host and a list":  {[]string{"https://x.example"}, webRequest(own), 101},
+		"other port and a list": {[]string{"https://x.example"}, webRequest(own), 403},
+		"TLS proxy and a list":  {[]string{"https://x.example"}, webRequest("Origin: https://play.example.com:7300"), 101},
 		"loopback":              {nil, webRequest("Origin: http://localhost:5173"), 403},
 		"listed, no browser":    {[]string{"https://x.example"}, webRequest(), 101},
 		"any":                   {[]string{"*"}, webRequest("Origin: null"), 101},
@@ -385,7 +386,7 @@ func TestOrigin_WildcardMatchesOnlySubdomains(t *testing.T) {
 		"https://play.example.com.evil.example": false,
 		"https://evil.example/.example.com":     false,
 	} {
-		if got := s.acceptsOrigin(origin, "node"); got != want {
+		if got := s.acceptsOrigin(origin, "node", false); got != want {
 			t.Errorf("acceptsOrigin(%q) = %v, want %v", origin, got, want)
 		}
 	}
@@ -398,8 +399,22 @@ func TestOrigin_LoopbackInDevelopment(t *testing.T) {
 		"http://localhost.example.com": false, "http://127.0.0.1.example.com": false, "http://localhost@example.com": false,
 		"http://notlocalhost": false, "http://192.168.0.2": false, "null": false,
 	} {
-		if got := s.acceptsOrigin(origin, "node"); got != want {
+		if got := s.acceptsOrigin(origin, "node", false); got != want {
 			t.Errorf("acceptsOrigin(%q) = %v, want %v", origin, got, want)
+		}
+	}
+}
+
+func TestOrigin_ListAddsOnlyToOwnPages(t *testing.T) {
+	s := &Server{opt: Options{WebOrigins: []string{"https://x.example"}}}
+	if !s.acceptsOrigin("http://node:7300", "node:7300", false) {
+		t.Error("the own page of a node without TLS is rejected")
+	}
+	for _, host := range []string{"node", "Node:443"} {
+		for origin, want := range map[string]bool{"https://node": true, "http://node": false, "https://node:8443": false} {
+			if got := s.acceptsOrigin(origin, host, true); got != want {
+				t.Errorf("acceptsOrigin(%q, %q) = %v, want %v", origin, host, got, want)
+			}
 		}
 	}
 }
