@@ -78,7 +78,7 @@ func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Opt
 	}
 
 	isOwn := !t.cmd.Flags().Changed("addr") || t.cmd.Flags().Changed("data-dir")
-	if token, err := t.mintHostToken("host-terminal"); err == nil && isOwn && opt.Token == "" {
+	if token, err := t.mintHostToken("host-terminal"); err == nil && isOwn && t.login.Token() == "" {
 		opt.Name = ""
 		opt.Token = token
 		opt.Dialer = t.dialOwnNode
@@ -193,7 +193,7 @@ func (t *showTarget) openShowOnCluster(ctx context.Context, out io.Writer, show 
 	if err := t.openShow(ctx, c, out, show); err != nil {
 		return err
 	}
-	return t.printPageLinks(out, login.Token)
+	return t.printPageLinks(out, cmp.Or(login.Token, t.login.Token()))
 }
 
 // runLocalNode runs the show on a node of its own until ctx ends.

@@ -22,7 +22,6 @@ import (
 	"gamed/internal/base/logging/metric"
 	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
-	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/part/branch"
 )
@@ -100,13 +99,8 @@ type Endpoint struct {
 	Options client.Options
 }
 
-// endpointFromLogin reads the token file for each login, because a bridge may outlive its token.
 func endpointFromLogin(l *Login) (Endpoint, error) {
 	opt, err := l.Options()
-	if l.tokenFile != "" {
-		opt.Token = ""
-		opt.Tokens = func(context.Context) (string, error) { return config.ReadSecret(l.tokenFile) }
-	}
 	return Endpoint{l.Addrs, opt}, err
 }
 

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -86,6 +88,10 @@ func (l *Login) Options() (client.Options, error) {
 			return client.Options{}, cmdkit.UsageError(fmt.Errorf("--%stoken-file: %w", l.prefix, err))
 		}
 		l.token = token
+		if info, err := os.Stat(l.tokenFile); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+			opt.Tokens = l.rereadToken
+			return opt, nil
+		}
 	}
 
 	if l.token != "" {
@@ -98,6 +104,18 @@ func (l *Login) Options() (client.Options, error) {
 
 	opt.Name = l.name
 	return opt, nil
+}
+
+// Token returns the token that Options has found; "" for a login by name.
+func (l *Login) Token() string { return l.token }
+
+// rereadToken runs for each login, because a command may outlive its token.
+func (l *Login) rereadToken(context.Context) (string, error) {
+	token, err := config.ReadSecret(l.tokenFile)
+	if errors.Is(err, os.ErrNotExist) { // a script may delete the file once the command runs
+		return l.token, nil
+	}
+	return token, err
 }
 
 // LoginError adds advice to a login error. If a node rejected the login permanently, the user has to change something.

@@ -21,7 +21,7 @@ import (
 // Quizmaster hosts one show automatically.
 type Quizmaster struct {
 	Addrs       []string       // of nodes, as HOST:PORT
-	Login       client.Options // with Name or Token set
+	Login       client.Options // with Name, Token or Tokens set
 	Topic       string         // such as "trivia:friday"
 	Show        trivia.Show
 	OnEvent     func(event string, p client.Payload) // called with each event of the show
