@@ -69,6 +69,11 @@ type Client struct {
 // If the server rejects the login permanently, [CodeOf] finds its code in the error. After a timeout the error wraps the context's error,
 // and that of the last attempt.
 func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
+	checked := addrs
+	if o.Dialer != nil { // it may have its own names for nodes, such as the paths of Unix sockets
+		checked = slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool { return !address.IsURL(addr) })
+	}
+
 	o, err := o.withDefaults()
 	if err != nil {
 		return nil, err
@@ -76,7 +81,7 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	if len(addrs) == 0 {
 		return nil, errors.New("client: no address to connect to")
 	}
-	if err := address.Check(addrs); err != nil {
+	if err := address.Check(checked, false); err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
 

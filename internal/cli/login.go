@@ -58,12 +58,13 @@ const dialTimeout = 6 * time.Second
 
 // Options checks the flags and turns them into the client's options.
 func (l *Login) Options() (client.Options, error) {
-	if err := address.Check(l.Addrs); err != nil {
+	wantsTLS := l.useTLS || l.caFile != ""
+	if err := address.Check(l.Addrs, wantsTLS); err != nil {
 		return client.Options{}, cmdkit.UsageError(fmt.Errorf("--%saddr: %w", l.prefix, err))
 	}
 
 	opt := client.Options{DialTimeout: dialTimeout}
-	if l.useTLS || l.caFile != "" {
+	if wantsTLS {
 		opt.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 	}
 

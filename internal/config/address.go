@@ -79,7 +79,7 @@ func checkAdvertised(addr string) error {
 
 	u, err := address.Parse(addr, false)
 	switch {
-	case err != nil || u.User != nil:
+	case err != nil || u.User != nil || u.Hostname() == "":
 		return errors.New("want a URL such as wss://play.example.com/game")
 	case !u.IsWebSocket():
 		return errors.New("want a URL that begins with https://, http://, wss:// or ws://")

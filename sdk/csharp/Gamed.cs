@@ -1085,7 +1085,7 @@ namespace Gamed {
         public static string Normalize(string address) {
             bool isUrl = address.Contains(":/");
             if (!Uri.TryCreate(isUrl ? address : "tcp://" + address, UriKind.Absolute, out var url) || url.Host == "") return null;
-            if (!isUrl) return address;
+            if (!isUrl) return url.AbsolutePath == "/" ? address : null; // with a path, it may have lost its https://
             int end = address.IndexOf("://", StringComparison.Ordinal);
             return end > 0 && Schemes.TryGetValue(url.Scheme, out var scheme) ? scheme + address.Substring(end).Split('#')[0] : null;
         }

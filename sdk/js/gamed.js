@@ -1021,7 +1021,8 @@ const ADDRESS = /^(?:(\w+):\/\/)?(?:[^/?#]*@)?(\[[^\]]+\]|[^:/?#]+)(?::(\d+))?(\
 
 // Returns the address with the scheme ws, wss, tls or none, or "" if it is invalid.
 function tryNormalize(address) {
-  const [isValid, scheme = "tcp", , port] = ADDRESS.exec(address) || [];
+  const [isValid, scheme = "tcp", , port, path = "/"] = ADDRESS.exec(address) || [];
+  if (path !== "/" && !/^\w+:\/\//.test(address)) return ""; // a URL that has lost its scheme, which may have been https
   if (!isValid || !SCHEMES.has(scheme.toLowerCase()) || port > 65535) return "";
   return SCHEMES.get(scheme.toLowerCase()) + String(address).replace(/^\w+:\/\/|#.*/g, "");
 }

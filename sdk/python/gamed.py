@@ -1029,10 +1029,12 @@ _SCHEMES = {"tcp": "", "tls": "tls://", "ws": "ws://", "wss": "wss://", "http": 
 def _normalize(address, use_tls):
     """Returns the address with the scheme ws, wss, tls or none, or None if it is invalid. use_tls applies to HOST:PORT."""
     if ":/" not in address:
+        if "/" in address[:-1]:  # a URL that has lost its scheme, which may have been https
+            return None
         address = ("tls://" if use_tls else "tcp://") + address
     try:
         url = urllib.parse.urlsplit(address)
-        is_valid = url.scheme in _SCHEMES and url.hostname and url.port != 0
+        is_valid = url.scheme in _SCHEMES and (url.hostname or url.port) and url.port != 0  # a port alone means this machine
     except ValueError:
         return None
     return _SCHEMES[url.scheme] + address.partition("://")[2] if is_valid else None

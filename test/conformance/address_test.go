@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,10 +14,11 @@ import (
 	"gamed/internal/testkit"
 )
 
-// addresses says how a connection to each form of address begins. HOST stands for the host and port of a listener.
+// addresses says how a connection to each form of address begins. HOST stands for the host and port of a listener, PORT for its port.
 var addresses = []struct {
 	address string
 	isGuest bool
+	only    []string // the libraries that know this form; nil: all
 	want    string
 }{
 	{address: "HOST", want: "TCP"},
@@ -32,6 +34,11 @@ var addresses = []struct {
 	{address: "http://HOST", want: "GET /"},
 	{address: "http://HOST/game?a=b#top", want: "GET /game?a=b"},
 	{address: "http://HOST/game/", isGuest: true, want: "POST /game/guest"},
+	{address: ":PORT", only: []string{"go", "python"}, want: "TCP"},
+	{address: "tcp://:PORT", only: []string{"go", "python"}, want: "TCP"},
+	{address: "HOST/game", want: "invalid"},
+	{address: "localhost/game", want: "invalid"},
+	{address: "https//HOST/game", want: "invalid"},
 	{address: "htps://HOST", want: "invalid"},
 	{address: "ssl://HOST", want: "invalid"},
 	{address: "web+tls://HOST", want: "invalid"},
@@ -44,13 +51,19 @@ var addresses = []struct {
 // checkAddresses runs the table with one library. The listeners stay open until the suite ends, because a client may still dial them.
 func checkAddresses(t, suite *testing.T, lib library, driver *Driver) {
 	for i, c := range addresses {
+		if c.only != nil && !slices.Contains(c.only, lib.name) {
+			continue
+		}
+
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		testkit.Must(t, err)
 		suite.Cleanup(func() { l.Close() })
 		opened := make(chan string, 1)
 		go func() { opened <- readOpening(l) }()
 
-		options := map[string]any{"addresses": []any{strings.Replace(c.address, "HOST", l.Addr().String(), 1)}, "guest": c.isGuest}
+		_, port, _ := net.SplitHostPort(l.Addr().String())
+		addr := strings.NewReplacer("HOST", l.Addr().String(), "PORT", port).Replace(c.address)
+		options := map[string]any{"addresses": []any{addr}, "guest": c.isGuest}
 		if !c.isGuest {
 			options["tokens"] = []any{"secret"}
 		}

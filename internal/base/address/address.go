@@ -34,7 +34,7 @@ func Parse(addr string, useTLS bool) (Address, error) {
 	if err == nil && u.Port() != "" {
 		_, err = strconv.ParseUint(u.Port(), 10, 16)
 	}
-	if err != nil || transports[u.Scheme] == "" || u.Hostname() == "" {
+	if err != nil || transports[u.Scheme] == "" || u.Hostname() == "" && u.Port() == "" { // a port alone means this machine
 		return Address{}, fmt.Errorf("invalid address %q: use HOST:PORT, or a URL with https, http, wss, ws, tls or tcp", addr)
 	}
 
@@ -43,11 +43,16 @@ func Parse(addr string, useTLS bool) (Address, error) {
 	return Address{URL: *u}, nil
 }
 
-// Check returns the error of the first address that is invalid.
-func Check(addrs []string) error {
+// Check returns the error of the first address that is invalid without a custom dialer, or whose scheme contradicts requireTLS.
+func Check(addrs []string, requireTLS bool) error {
 	for _, addr := range addrs {
-		if _, err := Parse(addr, false); err != nil {
+		switch a, err := Parse(addr, requireTLS); {
+		case err != nil:
 			return err
+		case !IsURL(addr) && strings.Contains(addr, "/"):
+			return fmt.Errorf("invalid address %q: a path needs a scheme, such as https://", addr)
+		case requireTLS && !a.IsSecure():
+			return fmt.Errorf("%q means no TLS, but a flag asks for TLS: use https://, wss://, tls:// or HOST:PORT", addr)
 		}
 	}
 	return nil

@@ -241,7 +241,7 @@ func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 
 // findOrStartNodes finds or starts the nodes to test, and stores in site how to reach them. Call o.close afterwards, also after an error.
 func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) error {
-	if err := address.Check(o.addrs); err != nil {
+	if err := address.Check(o.addrs, site.Load.TLS != nil); err != nil {
 		return fmt.Errorf("--addr: %w", err)
 	}
 
