@@ -250,7 +250,7 @@ func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *crowd.Site) er
 		return errors.New("--fault: cannot inject faults through --addr; use --compose, --demo, or nodes that the tool " +
 			"has started itself")
 	case len(o.addrs) > 0:
-		site.Addrs = o.addrs
+		site.Addrs = site.Load.UniformAddrs(o.addrs)
 	case o.compose != "":
 		c, err := cluster.FindCompose(ctx, o.compose)
 		if err != nil {

@@ -37,13 +37,26 @@ type Load struct {
 	generator *Generator // nil: this process has all players
 }
 
-// hasOnlySecureURLs reports whether all addresses ask for TLS by their scheme. Package client then does the handshakes itself.
-func (c *Crowd) hasOnlySecureURLs() bool {
-	return len(c.Addrs) > 0 && !slices.ContainsFunc(c.Addrs, func(addr string) bool {
-		a, err := address.Parse(addr, false)
-		return err != nil || !a.IsSecure()
-	})
+// UniformAddrs returns addrs, which are valid, as URLs with the load's transport if any of them is a URL. A dialer sees no scheme, so in a
+// mixed list it could not tell which handshakes are left to it.
+func (l *Load) UniformAddrs(addrs []string) (urls []string) {
+	if !slices.ContainsFunc(addrs, address.IsURL) {
+		return addrs
+	}
+
+	for _, addr := range addrs {
+		a, _ := address.Parse(addr, l.TLS != nil)
+		if l.WebSocket && !a.IsWebSocket() {
+			urls = append(urls, a.SiteURL())
+		} else {
+			urls = append(urls, a.String())
+		}
+	}
+	return urls
 }
+
+// hasURLs reports whether the addresses have schemes. Package client then does the handshakes itself.
+func (c *Crowd) hasURLs() bool { return slices.ContainsFunc(c.Addrs, address.IsURL) }
 
 // handshakes are the steps between connecting and HELLO.
 type handshakes struct {
@@ -53,7 +66,7 @@ type handshakes struct {
 
 // planDial returns where to connect for an address, and the handshakes that its scheme or the load asks for.
 func (c *Crowd) planDial(addr string) (target string, h handshakes, err error) {
-	if !address.IsURL(addr) && c.hasOnlySecureURLs() {
+	if !address.IsURL(addr) && c.hasURLs() {
 		return addr, handshakes{}, nil
 	}
 

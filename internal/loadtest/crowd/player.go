@@ -126,7 +126,7 @@ func (v *VirtualPlayer) Login(ctx context.Context, o client.Options) error {
 		addrs[i] = v.Island + addrs[i]
 	}
 
-	if o.TLS == nil && v.crowd.hasOnlySecureURLs() {
+	if o.TLS == nil && v.crowd.hasURLs() {
 		o.TLS = v.crowd.Load.TLS
 	}
 	c, err := client.Dial(ctx, addrs, o)

@@ -5,9 +5,13 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"encoding/pem"
 	"flag"
 	"fmt"
 	"log/slog"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -114,6 +118,24 @@ func TestScenarios(t *testing.T) {
 				t.Errorf("nothing was measured: %s", out)
 			}
 		})
+	}
+}
+
+func TestAddr_URLsWithTransportFlags(t *testing.T) {
+	t.Parallel()
+	addr := start(t, nil)
+	proxy := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr}))
+	defer proxy.Close()
+	ca := write(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: proxy.Certificate().Raw})))
+
+	for _, flags := range [][]string{{"http://" + addr}, {proxy.URL, "--ca", ca}, {"tls://" + proxy.Listener.Addr().String(), "--ca", ca}} {
+		args := append([]string{"echo", "--players", "2", "--stages", "1s:10", "--websocket", "--addr"}, flags...)
+		if code, out, errs := load(t, nil, args...); code != command.ExitOK {
+			t.Errorf("%q: exit code = %d, want 0\n%s%s", args, code, errs, out)
+		}
+	}
+	if code, _, errs := load(t, nil, "echo", "--tls", "--addr", "http://"+addr); code != command.ExitUsage {
+		t.Errorf("--tls with http://: exit code = %d, want a usage error\n%s", code, errs)
 	}
 }
 
