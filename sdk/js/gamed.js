@@ -664,6 +664,8 @@ export class Client {
     if (isJoin && !room._isWanted) room._listeners.clear(); // a leave has ended the earlier joins
     if (call.handlers) room._listeners.add(call);
     room._isWanted = isJoin;
+    // This event is private to react.js. The handlers of a join hear nothing of the app's own leave.
+    if (!isJoin) this._emit("_left", { topic: call.topic, error: new GamedError("left", `you have left ${call.topic}`) });
   }
 
   _noteOutcome(call, error, answer) {

@@ -10,11 +10,16 @@ export function useRoom(game, topic, payload) {
     const show = (fields) => isActive && setResult({ game, topic, ...fields });
     const lost = (error) => show({ error });
     const handlers = { state: (state) => show({ state }), sync: ({ state }) => show({ state }), lost };
-    game.on("lost", lost).join(topic, handlers, payload).catch(lost);
+    const left = (event) => {
+      if (event.topic !== topic) return;
+      lost(event.error);
+      isActive = false;
+    };
+    game.on("lost", lost).on("_left", left).join(topic, handlers, payload).catch(lost);
     return () => {
       isActive = false;
       setResult({});
-      game.off("lost", lost).unlisten(topic, handlers);
+      game.off("lost", lost).off("_left", left).unlisten(topic, handlers);
     };
   }, [game, topic]); // an object literal as payload is new in each render, and must not cause another join
 

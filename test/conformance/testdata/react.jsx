@@ -93,6 +93,7 @@ async function keepSeat() {
   await mount("Leave bob and ann");
   await mount("Leave bob and ann");
   container.querySelector("button").click();
+  await until("the end of the match", () => container.textContent.includes("you have left"));
   await mount("invitation");
 }
 
