@@ -72,10 +72,13 @@ func FirstPlainToken(text string) string {
 // adminURL returns the URL of an admin port. addr may also be an address to listen on: 0.0.0.0:7303 means this machine.
 func adminURL(addr string) (string, error) {
 	addr = cmp.Or(addr, "127.0.0.1:7303")
-	scheme := "http"
+	scheme, path := "http", ""
 	if s, rest, ok := strings.Cut(addr, "://"); ok {
 		scheme = s
 		addr = strings.TrimSuffix(rest, "/")
+		if i := strings.Index(addr, "/"); i > 0 && !strings.ContainsAny(addr, " ?#@") {
+			addr, path = addr[:i], addr[i:]
+		}
 	}
 	if !strings.Contains(addr, ":") {
 		addr += ":7303"
@@ -92,5 +95,5 @@ func adminURL(addr string) (string, error) {
 	case ip != nil && ip.IsUnspecified():
 		host = "::1"
 	}
-	return scheme + "://" + net.JoinHostPort(host, port), nil
+	return scheme + "://" + net.JoinHostPort(host, port) + path, nil
 }
