@@ -74,7 +74,9 @@ func partitionsOf(t *shard.Table, matches func(owner shard.NodeID) bool) (set sh
 //   - The streams of pushes from the players and rooms on that node continue where they stopped.
 //   - Rooms and players on this node check the client sockets that they have on that node.
 func (c *Core) Linked(nodeName string) {
-	partitions := partitionsOf(c.Router.Table(), func(owner shard.NodeID) bool { return owner.Name == nodeName })
+	// A node that has played on while it was cut off has dropped this node's sockets. No agreed table shows that, and this node's table may
+	// not show which partitions it had then.
+	partitions := partitionsOf(c.Router.Table(), func(owner shard.NodeID) bool { return owner.Name == nodeName || c.opt.PlaysCutOff })
 	c.resyncs.add(resync{relinked: []string{nodeName}, partitions: partitions})
 }
 

@@ -160,3 +160,20 @@ func TestSimTimer_UndoneIsReported(t *testing.T) {
 		}
 	})
 }
+
+// A new owner is cut off for a moment, and drops the sockets of a paused gateway. When the gateway has its link again, its table still
+// names the owner before. No agreed table is ever without it.
+func TestSimSocketCheck_ReachesOwnerThatGatewayDoesNotKnow(t *testing.T) {
+	seeds(t, 4, 20, func(w *world) {
+		w.buildCluster(5, 1, false, "memory")
+		w.addListeners()
+		w.run(2*time.Second, nil)
+		w.do("pause 1 6500ms")
+		w.run(1200*time.Millisecond, nil)
+		w.do("pause 5 5200ms")
+		w.run(1700*time.Millisecond, nil)
+		w.do("pause 2 5400ms")
+		w.run(7*time.Second, nil)
+		w.endFaults()
+	})
+}

@@ -250,7 +250,7 @@ func (w *world) start(slot int) {
 
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
-		SessionTTL: w.sessionTTL, Heartbeat: time.Minute, Memory: n.memory, Name: cfg.Name,
+		SessionTTL: w.sessionTTL, Heartbeat: time.Minute, Memory: n.memory, Name: cfg.Name, PlaysCutOff: cfg.ServesWhenCutOff,
 		AfterInput: func(done func()) { n.afterInput = append(n.afterInput, done) },
 		Log:        slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: w.idleTimeout,
