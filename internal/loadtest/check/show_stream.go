@@ -80,10 +80,12 @@ func (j *showJudge) checkAndMergeStreams() {
 	room := map[uint64]first{}
 	for _, p := range j.players {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
+		maySkip := j.FollowsPowerCut
 		for _, v := range p.Pushes {
 			want, known := next[v.Topic]
-			if j.FollowsPowerCut && v.Topic == j.Topic && v.Event == "state" {
-				next[v.Topic] = max(want, v.Offset+1)
+			if maySkip && v.Topic == j.Topic && v.Event == "state" && v.Offset >= want {
+				maySkip = false
+				next[v.Topic] = v.Offset + 1
 			}
 			if v.Offset == 0 || !known || v.Event == "state" { // "state" repeats an offset; the next push reveals any gap
 				continue
