@@ -13,7 +13,7 @@ type pauseState struct {
 	IsPaused           bool
 	IsPausedByStoppage bool
 	IsOverdue          bool `msgpack:",omitempty"` // the question has no result a minute after its planned end
-	IsNextDue          bool `msgpack:",omitempty"` // the host has asked for the next question while the ranks were being updated
+	IsNextDue          bool `msgpack:",omitempty"` // the host has asked for the next question during a ranking or an outage
 }
 
 // setByHost pauses or resumes.

@@ -119,7 +119,7 @@ func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	if r.Winners.Count > 0 {
 		r.Winners.Share = max(r.Prize-r.AlreadyPaid, 0) / r.Winners.Count
 	}
-	mayGainWinners := r.LacksFinalists || b.Banned != "" // the host may have removed the only winner by mistake
+	mayGainWinners := r.LacksFinalists || r.Banned != "" || r.Recounts > 0 // the host may have removed the only winner by mistake
 	if isApproved || r.Prize == 0 || r.Winners.Count == 0 && !mayGainWinners {
 		if r.Winners.Share > 0 && b.lowestListedScore() >= cutoff {
 			r.Winners.Unpaid = r.UnlistedErasures

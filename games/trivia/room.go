@@ -314,6 +314,7 @@ func (r *room) scheduleNextQuestion(c *game.RoomContext) {
 func (r *room) goOnWhenClockRuns(c *game.RoomContext) {
 	r.pauseState.setByHost(false)
 	if r.IsStopped {
+		r.IsNextDue = r.Phase == showing // a new ranking cancels the timer
 		c.AfterPlay("next", 0)
 		r.broadcastStage(c)
 		return
@@ -323,6 +324,7 @@ func (r *room) goOnWhenClockRuns(c *game.RoomContext) {
 
 func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	c.Cancel("next")
+	r.IsNextDue = false
 	if r.Phase == reading {
 		r.startAnswering(c)
 		return

@@ -83,3 +83,21 @@ func TestUnban_AndNextNeedNotWaitForRanks(t *testing.T) {
 	a.pass(time.Second)
 	ann.answer(2, 0)
 }
+
+func TestUnban_OfOnlyFinalistWhoWasRemovedBeforeTheCount(t *testing.T) {
+	rules := hallRules
+	rules.NeedsApproval = true
+	h := open(t, with(rules), "ann")
+	h.start()
+	h.answer("ann", 1, 1)
+	h.result()
+	h.does("ban", `{"player":"ann"}`)
+	h.does("finish", "{}")
+	h.Advance(time.Second)
+
+	h.does("unban", `{"player":"ann"}`)
+	h.Advance(time.Second)
+	h.does("approve", "{}")
+	h.Advance(5 * time.Second)
+	h.holds("ann", 100)
+}

@@ -270,7 +270,8 @@ $("changeName").onclick = () => {
 
 function choose(choice) {
   const took_ms = Math.round(performance.now() - timing.appeared);
-  pick = { opened_at: stage.opened_at, q: stage.question.q, choice, took_ms, isGuess: !isIn(), note: t("guess") };
+  const note = t(me.role === "banned" ? "banned" : "guess");
+  pick = { opened_at: stage.opened_at, q: stage.question.q, choice, took_ms, isGuess: !isIn(), note };
   if (isIn()) sendAnswer(pick);
   else draw();
 }
