@@ -127,6 +127,33 @@ func (p *partition) askToRepeatVersionCheck() {
 	}
 }
 
+// fork records that a copy has left its stream because it was cut off. Under the policy "available" it may then own the partition, and
+// change it. If the same owner is still there afterwards, that owner knows nothing of this, so the copy must ask for a version check.
+type fork struct {
+	stream   streamID
+	hasOwned bool
+	askAt    time.Time
+}
+
+// trackFork is called with the partition's new role, before the old stream is dropped.
+func (p *partition) trackFork(t *shard.Table) {
+	switch {
+	case t.IsCutOff:
+		p.fork.stream = cmp.Or(p.copy.stream, p.fork.stream)
+		p.fork.hasOwned = p.fork.hasOwned || p.role == shard.Owner
+	case !p.acceptsUpdatesFrom(p.ownerNode, p.fork.stream): // any later stream begins with a check
+		p.fork = fork{}
+	}
+}
+
+// askToUndoFork repeats its request until a version check arrives. The owner ignores the repetitions, because they name an old stream.
+func (p *partition) askToUndoFork(now time.Time) {
+	if p.acceptsUpdatesFrom(p.ownerNode, p.fork.stream) && !now.Before(p.fork.askAt) {
+		p.fork.askAt = now.Add(answerTimeout)
+		_ = p.sendSyncMessage(p.ownerNode, &syncMessage{Round: p.fork.stream, Restart: &restartRequest{}})
+	}
+}
+
 // handleVersionCheck compares the entities in memory with those of the owner, and asks for the states that differ.
 func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionCheck) {
 	if !p.canAnswerVersionCheck(&c) {
@@ -152,6 +179,7 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 	}
 	p.earlyCheck = laterCheck
 
+	p.fork = fork{}
 	p.copy = copyState{stream: c.stream, awaitingSnapshot: map[string]struct{}{}}
 	p.resetWriteProgress()
 	var keys []byte

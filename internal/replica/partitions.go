@@ -109,6 +109,7 @@ type partition struct {
 	owner      *ownerState // nil: this node is not the owner
 	copy       copyState
 	earlyCheck *pendingVersionCheck
+	fork       fork
 	writes     writeState
 	reads      readState
 }
@@ -182,6 +183,7 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 		p.role = roles[p.number]
 		p.assignment = t.Assignments[p.number]
 		p.ownerNode, _ = t.OwnerOf(p.number)
+		p.trackFork(t)
 		if isOfOrderlyStop {
 			p.rememberTermsAtStop()
 		}
@@ -335,6 +337,9 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 		p.failQueries(func(q pendingQuery) bool { return now.Sub(q.sentAt) >= queryTimeout })
 		p.failStartWaiters(func(r readJob) bool { return now.Sub(r.since) >= blockedReadTimeout })
 		p.continueStart()
+		if p.fork.hasOwned {
+			p.askToUndoFork(now)
+		}
 		if p.owner != nil {
 			p.retryOrUpdateFollowers(now)
 			p.evictDeletedRecords()

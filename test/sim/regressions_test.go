@@ -177,3 +177,16 @@ func TestSimSocketCheck_ReachesOwnerThatGatewayDoesNotKnow(t *testing.T) {
 		w.endFaults()
 	})
 }
+
+// Copies play on as owners while they are cut off. Then the same table holds again, and the real owner has nothing to replicate.
+func TestSimCopy_DiscardsWhatItChangedWhileCutOff(t *testing.T) {
+	seeds(t, 3, 20, func(w *world) {
+		w.buildCluster(3, 2, false, "database")
+		w.addListeners()
+		w.run(3*time.Second, nil)
+		w.do("pause 2 5500ms")
+		w.do("pause 3 5500ms")
+		w.run(7*time.Second, nil)
+		w.endFaults()
+	})
+}
