@@ -90,6 +90,9 @@ func (w *world) loseInFlight(marker []byte, fault string) bool {
 					to.data = nil
 					w.do(strings.NewReplacer("A", to.other.node.id.Name[1:], "B", to.node.id.Name[1:]).Replace(fault))
 					hasLost = true
+					if to.other.node.dead { // a second node would not be killed, so its intact link must lose nothing
+						return true
+					}
 				}
 			}
 		}
