@@ -202,3 +202,14 @@ func TestMessage_AheadOfTableHeldFourSeconds(t *testing.T) {
 		}
 	})
 }
+
+func TestResync_ChecksSocketsOfPartitionsThatStartFromTheStore(t *testing.T) {
+	self := shard.NodeID{Name: "a", Boot: 1}
+	old := shard.TableOf(1, self)
+	next := *old
+	next.Term++
+	next.Assignments[7].StartTerm = next.Term
+	if got := partitionsOfRejoinedOwners(old, &next, self); !got.Has(7) || got.Has(8) {
+		t.Errorf("partitions 7 and 8 are checked = %v, %v; want true, false", got.Has(7), got.Has(8))
+	}
+}

@@ -57,7 +57,13 @@ func partitionsOfRejoinedOwners(old, t *shard.Table, self shard.NodeID) shard.Pa
 		return shard.PartitionSet{}
 	}
 	mayHaveBeenOut := t.Term != old.Term+1 || !old.Has(self)
-	return partitionsOf(t, func(owner shard.NodeID) bool { return mayHaveBeenOut || !old.Has(owner) })
+	set := partitionsOf(t, func(owner shard.NodeID) bool { return mayHaveBeenOut || !old.Has(owner) })
+	for partition := range uint16(shard.Partitions) {
+		if t.Assignments[partition].StartTerm > old.Term { // the store may lack a session, or have it from an owner that has dropped its socket
+			set.Add(partition)
+		}
+	}
+	return set
 }
 
 func partitionsOf(t *shard.Table, matches func(owner shard.NodeID) bool) (set shard.PartitionSet) {
