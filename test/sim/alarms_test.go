@@ -208,6 +208,7 @@ func TestSimAlarms_SurviveDamageOnOneDisk(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		dueAt := w.startSleepers("files")
 		w.disks[0].isSpoiled = true
+		w.disks[0].files.HidesDamage = true
 		w.disks[0].files.Damage(func(string) bool { return true })
 		w.do("cut-power")
 		w.settle()

@@ -18,8 +18,9 @@ import (
 // Memory is a store for simulations: files or a database that outlive the processes which use them. It passes the same tests as the real
 // stores. A write takes Delay, and is lost if its context is canceled first, as in a power cut before a sync.
 type Memory struct {
-	isDatabase bool
-	Delay      time.Duration // set it before the first use
+	isDatabase  bool
+	Delay       time.Duration // set it before the first use
+	HidesDamage bool          // List reports no damage, like real files whose bad block only a read finds; set it while nobody lists
 
 	// OnGap is told of a change that does not follow the version in the files. Real files could not read the entity afterwards. The default
 	// panics: the faults of a simulated disk happen while its process is down, so a gap is a bug in the writer.
@@ -198,7 +199,7 @@ func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit
 		for _, key := range slices.Sorted(maps.Keys(records)) {
 			if key > after && len(entries) < limit {
 				r := records[key]
-				isDamaged := r.Sections[state.DamagedSection] != nil
+				isDamaged := r.Sections[state.DamagedSection] != nil && !m.HidesDamage
 				entries = append(entries, store.Entry{Key: key, Version: r.Version, IsDeleted: len(r.Sections) == 0, IsDamaged: isDamaged})
 			}
 		}
