@@ -117,7 +117,6 @@ func Run(args []string, e *Env) int {
 	defer cancel(nil)
 
 	root := NewRoot(e)
-	cmdkit.AcceptDays(root)
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
 		if cmd != root && cmd.Name() != "serve" { // serve reads the signals itself: SIGHUP and a second SIGTERM matter there
 			go func() { e.awaitInterrupt(ctx); cancel(cmdkit.ErrInterrupted) }()
@@ -195,6 +194,7 @@ func NewRoot(e *Env) *cobra.Command {
 		e.Extend(root, e)
 	}
 
+	cmdkit.AcceptDays(root)
 	addAliases(root)
 	renameExamples(root, e.programName())
 	return root
