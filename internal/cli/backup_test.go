@@ -269,7 +269,7 @@ func TestSupportCommands_InspectAndErase(t *testing.T) {
 		t.Errorf("account of bob = %s, want the link to robert and the ban", got)
 	}
 
-	for line, want := range map[string]string{"ban typo --for 7d": "typo is unknown", "erase typo -o json": `"unknown": true`} {
+	for line, want := range map[string]string{"ban typo --for 7d": "typo is unknown", "erase typo -o json": `"unknown":true`} {
 		if got := nodes[0].ask(t, cmdkit.ExitOK, strings.Fields(line)...); !strings.Contains(got, want) {
 			t.Errorf("%s = %s, want %q", line, got, want)
 		}
