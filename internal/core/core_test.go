@@ -213,3 +213,12 @@ func TestResync_ChecksSocketsOfPartitionsThatStartFromTheStore(t *testing.T) {
 		t.Errorf("partitions 7 and 8 are checked = %v, %v; want true, false", got.Has(7), got.Has(8))
 	}
 }
+
+func TestResync_ChecksSocketsOfPartitionsWithoutOwner(t *testing.T) {
+	self := shard.NodeID{Name: "a", Boot: 1}
+	next := *shard.TableOf(3, self)
+	next.Assignments[7].Replicas = nil
+	if got := partitionsOfRejoinedOwners(shard.TableOf(1, self), next.Seal(), self); got.Len() != shard.Partitions {
+		t.Errorf("after a skipped table, %d partitions are checked, want all", got.Len())
+	}
+}

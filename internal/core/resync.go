@@ -66,9 +66,10 @@ func partitionsOfRejoinedOwners(old, t *shard.Table, self shard.NodeID) shard.Pa
 	return set
 }
 
+// partitionsOf includes the partitions without an owner, because any node may get them. Their checks are retried until then.
 func partitionsOf(t *shard.Table, matches func(owner shard.NodeID) bool) (set shard.PartitionSet) {
 	for partition := range uint16(shard.Partitions) {
-		if owner, ok := t.OwnerOf(partition); ok && matches(owner) {
+		if owner, ok := t.OwnerOf(partition); !ok || matches(owner) {
 			set.Add(partition)
 		}
 	}
