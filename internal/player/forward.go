@@ -14,6 +14,7 @@ import (
 	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/shard/resend"
 	"gamed/protocol"
 )
 
@@ -302,16 +303,24 @@ func (p *Entity) handleMembershipQuery(w *shard.Worker, m *membership.AskMember)
 		}
 		return
 	}
-	p.forceClientResume(m.Topic)
+	p.forceClientResume(w.Now(), m.Topic)
 }
 
 // forceClientResume makes the client resume, because a room's stream does not reach its socket. The session keeps the socket until the
-// gateway reports that it has closed: the request to close it may be lost, and is then resent.
-func (p *Entity) forceClientResume(topic string) {
+// gateway reports that it has closed.
+func (p *Entity) forceClientResume(now time.Time, topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
-		e := envelope.NewOut(p.session.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{
-			Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: reconnectDelay.Milliseconds()}))
-		e.Key = p.Key
-		p.Outbox.ToNode(p.session.node, &e)
+		p.dismissSocket(now, &protocol.Goaway{Code: protocol.CodeMoved, RetryMS: reconnectDelay.Milliseconds(),
+			Reason: "topic " + topic + " does not reach this connection: resume"})
 	}
+}
+
+// dismissSocket sends GOAWAY to the session's socket. It is sent again whenever the gateway reports that the socket is still open.
+func (p *Entity) dismissSocket(now time.Time, goaway *protocol.Goaway) {
+	s := p.session
+	s.goaway = goaway
+	s.offsetQuery.Sent(now, resend.Normal, p.pathToGateway())
+	e := envelope.NewOut(s.conn, envelope.FlagClose, protocol.AppendGoaway(nil, *goaway))
+	e.Key = p.Key
+	p.Outbox.ToNode(s.node, &e)
 }

@@ -125,14 +125,15 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 		return
 	case s.resume != nil:
 		return
+	case s.goaway != nil:
+		p.dismissSocket(w.Now(), s.goaway)
+		return
 	}
 
 	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(e.Offset)
-	if missed { // the gateway is asked again, in case this message is lost
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session", RetryMS: 0}))
-		s.offsetQuery.Sent(w.Now(), resend.Normal, p.pathToGateway())
+	if missed {
+		p.dismissSocket(w.Now(), &protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session"})
 		return
 	}
 

@@ -146,7 +146,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		p.tellRoomOfDroppedSocket(w, e.FromTopic, e.Node, e.Conn)
 	}
 	p.flushToClient()
-	p.forceClientResume(e.FromTopic)
+	p.forceClientResume(w.Now(), e.FromTopic)
 }
 
 // isResumeReplyForOldSocket reports whether a room has redirected the player's pushes to an old socket, after the current socket had

@@ -48,7 +48,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	if mustFetch := p.local.Subscribers.Restore(w, follower{p}, &p.deps.Standings, p.deps.Replica.Router.Table().OwnerTerm); mustFetch {
 		p.ensureRoomChecks().FetchStandings(w.Now())
 	}
-	p.forceResumeIfSetBack()
+	p.forceResumeIfSetBack(now)
 	p.finishMessage(w)
 }
 

@@ -56,6 +56,8 @@ type session struct {
 	startTerm        uint64         // if the partition's StartTerm differs from this, the session was set back
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
+
+	goaway *protocol.Goaway // sent to the socket, which has not closed yet
 }
 
 // pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
@@ -161,6 +163,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	s.offsetQuery.Stop()
+	s.goaway = nil
 	p.endResume(s)
 	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}
 	if !isResume {
@@ -259,6 +262,7 @@ func (p *Entity) markDisconnected(w *shard.Worker) {
 	s.conn = 0
 	p.endResume(s)
 	s.offsetQuery.Stop()
+	s.goaway = nil
 	s.expiresAt = w.Now().Add(p.sessionTTL(s))
 	s.disconnectedAtMS = p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession

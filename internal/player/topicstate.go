@@ -2,6 +2,7 @@ package player
 
 import (
 	"slices"
+	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
@@ -56,14 +57,14 @@ func (p *Entity) needsStateAfterSetBack(topic string) bool {
 
 // forceResumeIfSetBack is called for a restored entity. If the session may have lost acknowledged calls in a restart from the store, a
 // client whose socket is still open has to resume, to get the state of its topics.
-func (p *Entity) forceResumeIfSetBack() {
+func (p *Entity) forceResumeIfSetBack(now time.Time) {
 	if !p.isSetBack() {
 		return
 	}
 
 	for _, topic := range p.session.topics {
 		if p.findPart(topic) != nil {
-			p.forceClientResume(topic)
+			p.forceClientResume(now, topic)
 		}
 	}
 }

@@ -277,7 +277,7 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelop
 	reply.Flags |= flags
 	m := r.completeAndSendReply(&reply)
 	if m != nil && m.conn == 0 && call.Conn != 0 { // a client that sends calls has a socket, so the room's information is stale
-		r.rollCall.query(m)
+		r.rollCall.handleSocketOn(call.Node, m)
 	}
 }
 

@@ -173,6 +173,19 @@ func (rc *rollCall) querySocketless(now time.Time, isAlive func(envelope.NodeID)
 	}
 }
 
+// handleSocketOn is called when a member without a socket turns out to have one on a gateway. The member is queried until it has resumed.
+func (rc *rollCall) handleSocketOn(gateway envelope.NodeID, m *member) {
+	r := rc.room
+	if m.node != gateway && r.deps.Replica.Router.Table().Has(gateway) {
+		m.node = gateway
+		r.putMemberSection(m)
+	}
+	rc.query(m)
+	if !rc.socketless.IsSet() {
+		rc.socketless.Sent(time.Now(), resend.Background, rc.path())
+	}
+}
+
 // awaitAbsent gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
 func (rc *rollCall) awaitAbsent(now time.Time) {
 	if ttl := rc.room.deps.SessionTTL; ttl > 0 {

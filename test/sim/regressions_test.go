@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/protocol"
 	"gamed/test/sim/swarm"
 )
 
@@ -189,4 +191,53 @@ func TestSimCopy_DiscardsWhatItChangedWhileCutOff(t *testing.T) {
 		w.run(7*time.Second, nil)
 		w.endFaults()
 	})
+}
+
+// The room has executed a join, but its reply is lost, and the client resumes elsewhere before its player knows of the room. So the room's
+// stream does not reach the new socket. The first message of the repair is lost too.
+func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
+	isClose := func(e *envelope.Envelope) bool { return e.Kind == envelope.Out && bytes.Contains(e.Payload, []byte("does not reach")) }
+	for name, c := range map[string]struct {
+		killsGateway bool
+		isLost       func(*envelope.Envelope) bool
+	}{
+		"query":  {killsGateway: true, isLost: func(e *envelope.Envelope) bool { return e.Kind == envelope.AskMember }},
+		"goaway": {isLost: isClose},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.newDrill("memory")
+				roomOwner := w.ownerOf(envelope.RoomKey(namedRoom(0)))
+				others := w.nodesExcept(roomOwner)
+				owner, gateway := others[0], others[1]
+				p := w.addPhone(w.nameOwnedBy("ann", owner), namedRoom(0), 0)
+				p.connect(gateway)
+				w.drops = func(e *envelope.Envelope) bool { return e.Kind == envelope.Reply }
+				p.call("join", nil, ignoreReply)
+				w.run(500*time.Millisecond, nil)
+				if c.killsGateway {
+					w.do(fmt.Sprint("kill ", gateway.slot+1))
+				}
+				p.disconnect(0)
+				p.connect(roomOwner)
+				w.run(400*time.Millisecond, nil)
+
+				hasLost := false
+				w.drops = func(e *envelope.Envelope) bool {
+					isFirst := !hasLost && c.isLost(e)
+					hasLost = hasLost || isFirst
+					return isFirst
+				}
+				w.run(15*time.Second, nil)
+				hasNote := false
+				p.onPush = func(push protocol.Push) { hasNote = hasNote || string(push.Event) == string(swarm.NotePush) }
+				speaker := w.addPhone("bob", namedRoom(0), 0)
+				w.callAll("join", nil, speaker)
+				w.callAll(swarm.InBranch.Event(), swarm.Call{ID: 1, Verb: "Broadcast", Count: 1}, speaker)
+				if !w.run(time.Second, func() bool { return hasNote }) || !hasLost {
+					w.fail("a message was lost = %v, and the broadcast has arrived = %v; want both", hasLost, hasNote)
+				}
+			})
+		})
+	}
 }
