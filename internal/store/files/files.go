@@ -60,9 +60,17 @@ const (
 
 // Bounds of Options.CacheBytes.
 const (
-	minCacheBytes = 4 << 20
-	maxCacheBytes = 64 << 20
+	minCacheBytes     = 4 << 20
+	defaultCacheBytes = 64 << 20
+	maxCacheBytes     = 256 << 20
 )
+
+// cacheSize returns the bytes of Pebble's block cache and memtables. The write-ahead logs grow as large as the memtables, so a size above
+// the default needs a disk that is 64 times as large.
+func cacheSize(wanted int, disk Space) int64 {
+	limit := int(min(max(disk.Total/64, defaultCacheBytes), maxCacheBytes))
+	return int64(min(max(cmp.Or(wanted, defaultCacheBytes), minCacheBytes), limit))
+}
 
 // Options configures Open.
 type Options struct {
@@ -73,7 +81,7 @@ type Options struct {
 	// MayLose means that no single disk is trusted (rule 8 of docs/how-it-works/architecture.md). With HasPeers, Open then also accepts
 	// files that have lost data which it cannot identify. See IsIncomplete.
 	MayLose bool
-	// CacheBytes bounds the memory for recent writes and for blocks that were read. It is clamped to between 4 and 64 MiB; 0 means 64 MiB.
+	// CacheBytes bounds the memory for recent writes and for blocks that were read. It is clamped to between 4 and 256 MiB; 0 means 64 MiB.
 	CacheBytes int
 	Log        *slog.Logger // nil: no log
 	FS         vfs.FS       // nil: the real file system
@@ -117,7 +125,7 @@ func (s *Store) openEngine(dir string, opt Options) (*pebble.DB, error) {
 	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
 
 	// A show writes the same keys at every question. Most of these writes should be merged in memory, and never reach an SSTable.
-	options.CacheSize = int64(min(max(cmp.Or(s.opt.CacheBytes, maxCacheBytes), minCacheBytes), maxCacheBytes))
+	options.CacheSize = cacheSize(s.opt.CacheBytes, MeasureSpace(filepath.Dir(s.dir)))
 	options.MemTableSize = uint64(options.CacheSize / 4) //nolint:gosec // up to three memtables count against the cache
 	switch db, err := pebble.Open(dir, options); {
 	case err == nil:

@@ -304,3 +304,19 @@ func TestDisk_HangIsFailure(t *testing.T) {
 		testkit.Must(t, disk.currentFailure())
 	})
 }
+
+func TestCacheSize_FollowsMemoryAndDisk(t *testing.T) {
+	for _, c := range []struct{ wantedMiB, diskGiB, wantMiB int }{
+		{wantedMiB: 0, diskGiB: 100, wantMiB: 64},
+		{wantedMiB: 3, diskGiB: 100, wantMiB: 4},
+		{wantedMiB: 32, diskGiB: 100, wantMiB: 32},
+		{wantedMiB: 128, diskGiB: 100, wantMiB: 128},
+		{wantedMiB: 1024, diskGiB: 100, wantMiB: 256},
+		{wantedMiB: 1024, diskGiB: 8, wantMiB: 128},
+		{wantedMiB: 1024, diskGiB: 1, wantMiB: 64},
+	} {
+		if got := cacheSize(c.wantedMiB<<20, Space{Total: uint64(c.diskGiB) << 30}) >> 20; got != int64(c.wantMiB) {
+			t.Errorf("%+v: cacheSize = %d MiB", c, got)
+		}
+	}
+}
