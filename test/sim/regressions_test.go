@@ -196,7 +196,9 @@ func TestSimCopy_DiscardsWhatItChangedWhileCutOff(t *testing.T) {
 // The room has executed a join, but its reply is lost, and the client resumes elsewhere before its player knows of the room. So the room's
 // stream does not reach the new socket. The first message of the repair is lost too.
 func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
-	isClose := func(e *envelope.Envelope) bool { return e.Kind == envelope.Out && bytes.Contains(e.Payload, []byte("does not reach")) }
+	isClose := func(e *envelope.Envelope) bool {
+		return e.Kind == envelope.Out && bytes.Contains(e.Payload, []byte("does not reach"))
+	}
 	for name, c := range map[string]struct {
 		killsGateway bool
 		isLost       func(*envelope.Envelope) bool
