@@ -49,8 +49,8 @@ type op struct {
 func drawOps(t *rapid.T) []op {
 	one := rapid.Custom(func(t *rapid.T) op {
 		return op{
-			kind: rapid.SampledFrom([]string{"add", "add", "get", "push", "many", "tally", "wait", "defer", "release", "after", "join", "leave",
-				"gone", "hello", "boom", "ask", "expire", "fresh"}).Draw(t, "kind"),
+			kind: rapid.SampledFrom([]string{"add", "add", "get", "overflow", "push", "many", "tally", "wait", "defer", "release", "after",
+				"join", "leave", "gone", "hello", "boom", "ask", "expire", "fresh"}).Draw(t, "kind"),
 			ref: rapid.Uint64Range(1, 400).Draw(t, "ref"),
 			n:   rapid.IntRange(0, 30).Draw(t, "n"),
 		}
@@ -109,6 +109,10 @@ func (l *life) do(o op) {
 	case "many":
 		for i := range uint64(o.n) {
 			l.call(o.ref+i, "get", nil)
+		}
+	case "overflow": // reads are not cached, so only changes evict replies
+		for i := range uint64(maxCachedReplies + o.n) {
+			l.call(o.ref+i, "add", nil)
 		}
 	case "after", "expire":
 		l.call(o.ref, o.kind, part.NewMap().Int("ms", 120_000+int64(o.n)*1000).Payload()) // not while the test lasts
