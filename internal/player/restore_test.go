@@ -136,6 +136,10 @@ func (l *life) remembers(what string, s state.Sections, tallied int64) {
 	next := l.r.successor(s)
 	defer next.Close()
 
+	time.Sleep(time.Millisecond) // a restored leave is sent at the first wake-up, and a resume of that room waits behind it
+	synctest.Wait()
+	next.routedOfKind(envelope.Call) // the calls of parts stay open, as on the first owner
+
 	m := &life{r: next, conn: l.conn + 1}
 	m.begin(l.session)
 	m.do(op{kind: "hello"})
