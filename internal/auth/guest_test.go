@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,6 +97,38 @@ func TestToken_Scope(t *testing.T) {
 		body := map[string]any{"sub": "ann", "aud": "show", "exp": noon.Unix() + 60, wrong.claim: wrong.value}
 		if got, _, err := ring(key).Check(signed(t, jwt.SigningMethodHS256, key.signer, nil, body)); err == nil {
 			t.Errorf("Check with the claim %v = %+v, want an error", wrong, got)
+		}
+	}
+}
+
+// The issuer decides how the player's name and role are read. All other claims limit the token, so no issuer's path may lose one.
+func TestToken_LimitsHoldForEveryIssuer(t *testing.T) {
+	own := mustKey(t, HS256, "own")
+	guests := mustKey(t, HS256, "guests")
+	r := guestRing(guests, own)
+	guests = &Key{ID: guestKeyPrefix + guests.ID, signer: guests.signer}
+	r.trust = Trust{Cluster: "show", Issuer: "https://login.example/", Roles: []string{"host"}, Claims: []string{"country"}}
+	want := Claims{Topics: "trivia:a chat:*", MaxPrize: new(int64(5)), IssuedAt: noon.Unix(), ExpiresAt: noon.Unix() + 60,
+		Listed: "country=nz"}
+
+	for name, issuer := range map[string]struct {
+		key            *Key
+		iss, sub, role string
+	}{
+		"the cluster":                   {key: own, sub: "ann", role: "host"},
+		"the cluster, a mapped subject": {key: own, sub: "auth0|123", role: "host"},
+		"the key for guests":            {key: guests, sub: "guest-abc", role: guestRole},
+		"a login service":               {key: own, iss: r.trust.Issuer, sub: "ann", role: "host"},
+	} {
+		body := map[string]any{"iss": issuer.iss, "sub": issuer.sub, "role": issuer.role, "aud": "show", "iat": want.IssuedAt,
+			"exp": want.ExpiresAt, "country": "nz", "gamed_topics": strings.Fields(want.Topics), "gamed_max_prize": *want.MaxPrize}
+		got, _, err := r.Check(signed(t, jwt.SigningMethodHS256, issuer.key.signer, map[string]any{"kid": issuer.key.ID}, body))
+
+		want.Player = got.Player
+		want.Role = issuer.role
+		want.IsGuest = issuer.key == guests
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: Check = %+v, %v, want %+v", name, got, err, want)
 		}
 	}
 }
