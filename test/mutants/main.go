@@ -97,6 +97,8 @@ func (m mutant) try() (failure string, err error) {
 func (m mutant) runTests(goFlag string) ([]byte, error) {
 	cmd := exec.Command("go", "test", "-tags=integration", "-vet=off", "-failfast", "-run", m.tests, "./"+m.folder)
 	cmd.Env = append(cmd.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" "+goFlag)
+	// rapid would spend 30 s on shrinking a planted failure, and leave it in testdata for later runs to replay.
+	cmd.Env = append(cmd.Env, "RAPID_SHRINKTIME=0s", "RAPID_NOFAILFILE=true")
 	return cmd.CombinedOutput()
 }
 
