@@ -11,6 +11,7 @@ import (
 	"gamed/internal/base/timing"
 	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
+	"gamed/internal/cluster/health"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -34,6 +35,8 @@ type eventLoop struct {
 
 	mustSendHeartbeats bool      // the report must be sent at once
 	tickedAt           time.Time // when the consensus machine got its last Tick
+	nodeTickAt         time.Time // the first wait.Tick after tickedAt
+	changedAt          time.Time // when a link, a table or the health of a node last changed
 
 	mustPublish      bool      // something has happened that must be published at once
 	publishedAt      time.Time // when publishStatus was last called
@@ -71,14 +74,24 @@ func (l *eventLoop) run() {
 		}
 		l.handleInboxBatch(l.cluster.inbox.takeBatch())
 		wake := time.Until(l.nextTickAt())
-		if l.isPublishPending {
+		if l.isPublishPending && !l.isSteady() {
 			wake = min(wake, publishInterval)
 		}
 		timer.Reset(wake)
 	}
 }
 
-func (l *eventLoop) nextTickAt() time.Time { return l.tickedAt.Add(l.machine.NextTickIn()) }
+// isSteady reports whether the loop may follow the node's tick. After a change it keeps its own time. A peer's lease expires just after a
+// tick, because its last heartbeat arrived just after one, so each failover would otherwise wait for almost a whole tick.
+func (l *eventLoop) isSteady() bool { return l.tickedAt.Sub(l.changedAt) > health.Window }
+
+func (l *eventLoop) nextTickAt() time.Time {
+	at := l.tickedAt.Add(l.machine.NextTickIn())
+	if l.isSteady() && l.nodeTickAt.Before(at) {
+		return l.nodeTickAt
+	}
+	return at
+}
 
 // handleInboxBatch handles all reports in the inbox, lets the consensus machine decide, and publishes what has changed.
 func (l *eventLoop) handleInboxBatch(in inboxBatch) {
@@ -124,12 +137,14 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 	// A tick visits all members. Ticking on every heartbeat would make an idle node's work quadratic in the cluster size.
 	if hasNews || !now.Before(l.nextTickAt()) {
 		l.tickedAt = now
+		l.nodeTickAt = time.Now().Add(wait.AlignToTick(wait.Tick))
 		l.stepWithSuspendCheck(consensus.Tick{})
 	}
 
 	l.checkNodesWithSameName(now)
 	if l.mustPublish || len(in.gossip)+len(in.links) > 0 {
 		l.mustPublish = true
+		l.changedAt = now
 		l.refreshedAt = time.Time{}
 	}
 
@@ -162,6 +177,8 @@ func (l *eventLoop) handlePeerReport(r consensus.ReportReceived) (isNew bool) {
 func (l *eventLoop) handleConsensusEvent(ev consensus.Event, now time.Time) {
 	l.stepWithSuspendCheck(ev)
 	switch ev := ev.(type) {
+	case consensus.StoreHealth, consensus.PeerHealth, consensus.Filled:
+		l.changedAt = now
 	case consensus.Drain:
 		l.meta.Draining = ev.On
 	case consensus.Leave:

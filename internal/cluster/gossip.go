@@ -14,6 +14,7 @@ import (
 
 	"gamed/internal/base/logging"
 	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 )
@@ -109,6 +110,7 @@ func (g *gossip) advertiseAddr() (*net.TCPAddr, error) {
 
 // start starts to gossip.
 func (g *gossip) start() error {
+	time.Sleep(wait.AlignToTick(wait.Tick)) // memberlist's tickers keep the phase of this moment
 	list, err := memberlist.Create(g.conf)
 	if err != nil {
 		return fmt.Errorf("start gossip: %w", err)

@@ -64,7 +64,7 @@ func (s *seedJoiner) run(ctx context.Context) {
 	for {
 		s.contactUnlinkedNodes(ctx)
 		s.logWhyNotJoined(time.Now())
-		pause := rejoinInterval + rand.N(rejoinInterval)
+		pause := wait.AlignToTick(rejoinInterval + wait.Tick + rand.N(rejoinInterval))
 		if s.view.Load().isAlone && time.Since(begun) < fastRetryPeriod {
 			pause = fastRetryInterval/2 + rand.N(fastRetryInterval)
 		}

@@ -26,7 +26,7 @@ type waker struct {
 }
 
 func (k *waker) run(ctx context.Context) {
-	for pause := tickInterval; wait.Sleep(ctx, pause); {
+	for pause := wait.Tick; wait.Sleep(ctx, pause); {
 		pause = k.wakeBatch()
 	}
 }
@@ -35,7 +35,7 @@ func (k *waker) run(ctx context.Context) {
 func (k *waker) wakeBatch() (pause time.Duration) {
 	c := k.core
 	if c.isFailingOver() || c.Partitions.StoreFailure() != nil { // without a store, nothing could be evicted again
-		return wait.AlignToGrid(tickInterval)
+		return wait.AlignToTick(wait.Tick)
 	}
 	if k.open.Load() >= maxOpenWakeUps {
 		return wakeUpPause
@@ -55,7 +55,7 @@ func (k *waker) wakeBatch() (pause time.Duration) {
 
 	switch level := c.opt.Memory.Level(); {
 	case count < wakeUpBatch || level >= budget.Short:
-		return wait.AlignToGrid(tickInterval)
+		return wait.AlignToTick(wait.Tick)
 	case level == budget.Tight:
 		return 5 * wakeUpPause
 	}

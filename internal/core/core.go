@@ -275,9 +275,6 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	}
 }
 
-// tickInterval is how often the core checks for timeouts.
-const tickInterval = 100 * time.Millisecond
-
 // Run does the periodic work until ctx is done.
 func (c *Core) Run(ctx context.Context) {
 	var wg sched.WaitGroup
@@ -297,7 +294,7 @@ func (c *Core) Run(ctx context.Context) {
 		wg.Go(func() { c.keepMemoryBudget(ctx) })
 	}
 
-	tick := time.NewTimer(tickInterval)
+	tick := time.NewTimer(wait.Tick)
 	defer tick.Stop()
 
 	more := sched.AfterFunc(replica.SnapshotInterval, func() { wait.TrySignal(c.snapshotsDue) })
@@ -310,7 +307,7 @@ func (c *Core) Run(ctx context.Context) {
 				more.Reset(replica.SnapshotInterval)
 			}
 		case sched.TimedOut:
-			tick.Reset(wait.AlignToGrid(tickInterval))
+			tick.Reset(wait.AlignToTick(wait.Tick))
 			c.pingPeers()
 			c.Handlers.Traces.Expire()
 			c.runPeriodicChecks(time.Now())

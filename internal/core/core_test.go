@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
@@ -189,7 +190,7 @@ func TestMessage_AheadOfTableHeldFourSeconds(t *testing.T) {
 
 		select {
 		case code := <-cluster.replies:
-			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickInterval {
+			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+wait.Tick {
 				t.Errorf("reply = %s after %v, want unavailable after 4 s", code, kept)
 			}
 		case <-time.After(time.Minute):

@@ -59,8 +59,7 @@ type memorySweep struct {
 // keepMemoryBudget enforces the memory budget until ctx is done.
 func (c *Core) keepMemoryBudget(ctx context.Context) {
 	keeper := memoryKeeper{idleLimit: firstIdleLimit}
-	for wait.Sleep(ctx, wait.AlignToGrid(tickInterval)) {
-		now := time.Now()
+	for now := range wait.Ticks(ctx, wait.Tick) {
 		memory := c.opt.Memory
 		table := c.Router.Table()
 		memory.ForgetPeers(func(name string) bool {

@@ -31,7 +31,7 @@ func (c *Core) exportPendingAges() {
 // sweepPendingWork measures the age of pending work until ctx is done. Each sweep has a whole interval, so it never waits for a worker. One
 // that is blocked is reported by the watchdog.
 func (c *Core) sweepPendingWork(ctx context.Context) {
-	for wait.Sleep(ctx, wait.AlignToGrid(pending.SweepInterval)) {
+	for wait.Sleep(ctx, wait.AlignToTick(pending.SweepInterval)) {
 		c.Pending.EndSweep()
 		c.exportPendingAges()
 

@@ -40,7 +40,7 @@ func (c *Core) sweepStore(ctx context.Context) {
 	turnAt := func(now time.Time) int64 { return now.UnixNano() / int64(turnLength) } // by wall time, so restarts skip few turns
 
 	last := turnAt(time.Now())
-	for range wait.Ticks(ctx, max(turnLength, tickInterval)) {
+	for range wait.Ticks(ctx, max(turnLength, wait.Tick)) {
 		current := turnAt(time.Now())
 		for turn := max(last, current-shard.Partitions) + 1; turn <= current; turn++ {
 			isDaily := turn/shard.Partitions%int64(maxSweepPeriod/period) == 0

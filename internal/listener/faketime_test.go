@@ -19,7 +19,7 @@ type fakeTime struct {
 
 func (f *fakeTime) elapsed() time.Duration { return time.Duration(f.nanos.Load()) }
 
-func (f *fakeTime) ticks(ctx context.Context) iter.Seq[time.Time] {
+func (f *fakeTime) ticks(ctx context.Context, _ func() time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
 		for more := true; more; {
 			select {

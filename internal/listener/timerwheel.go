@@ -14,7 +14,7 @@ import (
 
 // The length of a tick and the number of slots in the wheel.
 const (
-	tick       = 50 * time.Millisecond
+	tick       = wait.Tick / 2
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
@@ -29,7 +29,7 @@ const (
 // timeSource drives the timerWheel. Tests replace it, because package synctest cannot fake the time of goroutines that wait for sockets.
 type timeSource interface {
 	elapsed() time.Duration
-	ticks(ctx context.Context) iter.Seq[time.Time]
+	ticks(ctx context.Context, interval func() time.Duration) iter.Seq[time.Time]
 }
 
 // systemTime is the system's monotonic clock.
@@ -37,7 +37,20 @@ type systemTime struct{ start time.Time }
 
 func (s *systemTime) elapsed() time.Duration { return time.Since(s.start) }
 
-func (*systemTime) ticks(ctx context.Context) iter.Seq[time.Time] { return wait.Ticks(ctx, tick) }
+func (*systemTime) ticks(ctx context.Context, interval func() time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		for pause := tick; wait.Sleep(ctx, pause); {
+			began := time.Now()
+			next := began.Add(wait.AlignToTick(tick))
+			if !yield(began) {
+				return
+			}
+			if pause = time.Until(next); pause > 0 { // otherwise the wheel is late, and continues at once
+				pause = wait.AlignToTick(interval())
+			}
+		}
+	}
+}
 
 // timerWheel is the only source of time for all connections. It is called the clock in this package. It schedules the deadline checks, so a
 // connection needs no timer of its own.
@@ -110,11 +123,22 @@ func (w *timerWheel) collectDue(now time.Duration, due []*Conn) []*Conn {
 	return due
 }
 
+// interval skips the wheel's tick between two ticks of the node if nothing is due in either. That delays no check that is scheduled at
+// least a tick ahead.
+func (w *timerWheel) interval() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.slots[(w.lastTick+1)%wheelSlots].head == nil && w.slots[(w.lastTick+2)%wheelSlots].head == nil {
+		return wait.Tick
+	}
+	return tick
+}
+
 // run ticks until ctx is done. For each connection that is due it calls checkDeadlines, which returns the time of the next check, or 0 for
 // never. checkDeadlines must be safe for concurrent use with different connections.
 func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) int64) {
 	var due []*Conn
-	for range w.source.ticks(ctx) {
+	for range w.source.ticks(ctx, w.interval) {
 		dueSince := (w.lastTick + 1) * int64(tick) // only this goroutine writes it
 		due = w.collectDue(w.source.elapsed(), due[:0])
 		w.checkConns(due, dueSince, checkDeadlines)

@@ -255,3 +255,26 @@ func TestOptions(t *testing.T) {
 		t.Errorf("options after applyDefaults = %+v, want Rate 0, HelloTimeout 5s, MaxConns and Logger set", o)
 	}
 }
+
+func TestTimerWheel_SkipsOnlyEmptyTicks(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		w := newTimerWheel()
+		if got := w.interval(); got != 2*tick {
+			t.Errorf("interval of an empty wheel = %v, want %v", got, 2*tick)
+		}
+
+		checkedAt := make(chan int64)
+		go w.run(t.Context(), func(_ *Conn, now int64) int64 {
+			checkedAt <- now
+			return 0
+		})
+		for ahead := tick; ahead < 8*tick; ahead += 7 * time.Millisecond {
+			time.Sleep(3*ahead + time.Microsecond)
+			deadline := w.now() + int64(ahead)
+			w.scheduleCheck(new(Conn), deadline)
+			if late := time.Duration(<-checkedAt - deadline); late < 0 || late > tick {
+				t.Errorf("a check %v ahead is late by %v, want at most %v", ahead, late, tick)
+			}
+		}
+	})
+}

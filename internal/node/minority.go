@@ -41,7 +41,7 @@ func (m *minorityDetector) shouldDisconnectPlayers(now time.Time, hasMajority bo
 func (n *Node) disconnectPlayersWhenNotServing(ctx context.Context) {
 	minority := minorityDetector{}
 	withoutLease := minorityDetector{extraDelay: timing.DisconnectWithoutLease - minorityAfter}
-	for now := range wait.Ticks(ctx, 100*time.Millisecond) {
+	for now := range wait.Ticks(ctx, wait.Tick) {
 		if n.router.Table().Term == 0 || n.draining.Load() {
 			continue
 		}

@@ -66,7 +66,7 @@ type StoreWriterOptions struct {
 const (
 	writeInterval    = 600 * time.Millisecond // so that a change is on disk within a second
 	maxGather        = 5 * time.Millisecond   // under load, writes begin up to this far apart, so that more changes share an fsync
-	testInterval     = 250 * time.Millisecond
+	testInterval     = 2 * wait.Tick
 	slowWrite        = time.Second     // a write is slow after this time plus allowanceFor its size
 	latencyInterval  = time.Second     // a file store gets a test write when its measured latency is older than this
 	smallWriteBytes  = 64 << 10        // larger writes do not count for Latency, because their time depends on the load
@@ -122,7 +122,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 
 	wg.Go(func() { runEvery(ctx, testInterval, func(ctx context.Context) { sw.testStore(ctx) }) })
 	wg.Go(func() { runEvery(ctx, testInterval, func(context.Context) { sw.updateStoreHealth() }) })
-	wg.Go(func() { runEvery(ctx, 100*time.Millisecond, sw.restorePartitions) })
+	wg.Go(func() { runEvery(ctx, wait.Tick, sw.restorePartitions) })
 
 	if sw.partitions.opt.Store == store.InFiles {
 		wg.Go(func() { sw.maintainFiles(ctx) })
@@ -145,7 +145,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		all := sched.Await(ctx.Done(), sw.partitions.storeQueues.wake, tick.C) == sched.TimedOut
 		if all {
-			tick.Reset(wait.AlignToGrid(writeInterval))
+			tick.Reset(wait.AlignToTick(writeInterval))
 		}
 
 		if batches := sw.partitions.takeBatchesToWrite(all, last); len(batches) > 0 {

@@ -7,6 +7,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/base/sched"
@@ -58,6 +59,9 @@ const (
 //
 // It uses the clock of Options.LocalHealth, because no handler is to blame for a stall of the process.
 type watchdog struct {
+	hasWork atomic.Bool   // an entity has run since the last check
+	wake    chan struct{} // capacity 1: hasWork has become true
+
 	lastStackAt   time.Time // when the last stack was taken
 	lastStackCost time.Duration
 }
@@ -68,19 +72,42 @@ type observation struct {
 	lastRefusedAt time.Time
 }
 
+// restAfter is the time without any work of an entity after which the watchdog checks only on the node's tick.
+const restAfter = time.Second
+
+// alert ends the watchdog's rest. A worker calls it before it runs an entity's code.
+func (d *watchdog) alert() {
+	if !d.hasWork.Load() && !d.hasWork.Swap(true) {
+		wait.TrySignal(d.wake)
+	}
+}
+
 // run checks the workers until they are closed.
 func (d *watchdog) run(ws *Workers) {
-	interval := watchInterval
-	for timer := time.NewTimer(interval); ; timer.Reset(wait.AlignToGrid(interval)) {
-		if sched.Await(ws.stop, nil, timer.C) == sched.Stopped {
-			return
-		}
+	timer := time.NewTimer(watchInterval)
+	defer timer.Stop()
+
+	var restAt time.Time
+	for wake := d.wake; sched.Await(ws.stop, wake, timer.C) != sched.Stopped; {
 		now := ws.opt.LocalHealth.Now()
 		all := ws.allWorkers()
+		isAnyBusy := false
 		for _, w := range all {
 			d.checkWorker(now, w)
+			_, isIdle := w.cursor.position()
+			isAnyBusy = isAnyBusy || !isIdle
 		}
-		interval = watchInterval * time.Duration(1+len(all)/workersPerInterval)
+		if d.hasWork.Swap(false) {
+			restAt = now.Add(restAfter)
+		}
+
+		interval := watchInterval * time.Duration(1+len(all)/workersPerInterval)
+		wake = nil
+		if !isAnyBusy && now.After(restAt) {
+			interval = max(interval, wait.Tick)
+			wake = d.wake
+		}
+		timer.Reset(wait.AlignToTick(interval))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/base/localhealth"
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit/tier"
@@ -140,8 +141,8 @@ func TestWatchdog_MissesNoSlowHandler(t *testing.T) {
 			lasts time.Duration
 			told  string
 		}{{actor.SlowAfter, "slow fine"}, {actor.SlowAfter - watchInterval - time.Millisecond, ""}} {
-			for phase := time.Duration(0); phase < watchInterval; phase += time.Millisecond {
-				time.Sleep(time.Second + phase + time.Microsecond)
+			for phase := time.Duration(0); phase < wait.Tick; phase += time.Millisecond {
+				time.Sleep(wait.AlignToTick(time.Second) + phase + time.Microsecond)
 				before := len(tr.late())
 				_ = ws.Post(asks("player/ann", uint64(c.lasts.Milliseconds())))
 				time.Sleep(time.Second)

@@ -430,6 +430,7 @@ func (w *Worker) EvictEarly(idle time.Duration) (evicted int) {
 
 // callEntityHandler lets an entity handle a message. It is runAndRestartOnPanic without a closure, because this is the hot path.
 func (w *Worker) callEntityHandler(s *entitySlot, e *envelope.Envelope) {
+	w.pool.watchdog.alert()
 	w.running = s
 	s.isAtRest = false
 	returned := false
@@ -462,6 +463,7 @@ func (w *Worker) runAndRestartOnPanic(s *entitySlot, activity string, f func()) 
 // runCatchingPanic runs f for an entity. It returns false when f panicked.
 func (w *Worker) runCatchingPanic(s *entitySlot, activity string, f func()) (ok bool) {
 	old := w.running
+	w.pool.watchdog.alert()
 	w.running = s
 	s.isAtRest = false
 

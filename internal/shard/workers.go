@@ -127,6 +127,7 @@ type Workers struct {
 	wg   sched.WaitGroup // the workers' goroutines, and the watchdog's
 	stop chan struct{}   // closed by Close
 
+	watchdog        watchdog
 	allWorkersTasks runningTasks
 	heldPlayers     [Partitions]atomic.Int32 // how many players' creation Options.IsHeld is postponing
 
@@ -178,6 +179,7 @@ func NewWorkers(opt Options) *Workers {
 	}
 
 	ws := &Workers{opt: opt, dedicated: map[string]*Worker{}, stop: make(chan struct{})}
+	ws.watchdog.wake = make(chan struct{}, 1)
 	for range n {
 		ws.workers = append(ws.workers, ws.newWorker(actor.NewMailbox[mailboxItem]()))
 	}
@@ -185,7 +187,7 @@ func NewWorkers(opt Options) *Workers {
 		ws.wg.Go(func() { ws.supervise(w) })
 	}
 
-	ws.wg.Go(func() { new(watchdog).run(ws) })
+	ws.wg.Go(func() { ws.watchdog.run(ws) })
 	return ws
 }
 

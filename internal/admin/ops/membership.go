@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"gamed/internal/admin"
 	"gamed/internal/base/wait"
@@ -124,7 +123,7 @@ func (s *Service) isDecommissioned() bool {
 // drainWhenDecommissioned disconnects the players when the table marks this node as decommissioned. The cluster's leader moves the node's
 // partitions, but not its connections.
 func (s *Service) drainWhenDecommissioned(ctx context.Context) {
-	for range wait.Ticks(ctx, 250*time.Millisecond) {
+	for range wait.Ticks(ctx, 2*wait.Tick) {
 		if s.isDecommissioned() && !s.opt.Draining() {
 			s.RecordEvent("decommissioned", s.router.Self().Name, "an operator is removing this node from the cluster")
 			s.startDrain(func() {})

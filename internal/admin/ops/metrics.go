@@ -20,7 +20,7 @@ import (
 
 var pingQuery = newQuery("ping", (*Service).handlePing)
 
-// latencyProbes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would
+// latencyProbes measures the latency of this node with test messages, twice a second. Measuring every call of a player instead would
 // cost a clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages.
 type latencyProbes struct {
 	seconds *prometheus.HistogramVec
@@ -32,9 +32,9 @@ type latencyProbes struct {
 
 // How often a probe is sent, how long it may take, and how many results are kept.
 const (
-	probeEvery      = 250 * time.Millisecond
+	probeEvery      = 500 * time.Millisecond
 	probeTimeout    = 5 * time.Second
-	maxProbeResults = 240 // measurements of one minute
+	maxProbeResults = 120 // measurements of one minute
 )
 
 func newLatencyProbes(reg prometheus.Registerer) *latencyProbes {
@@ -90,7 +90,7 @@ func (s *Service) Run(ctx context.Context) {
 
 func (*Service) handlePing(context.Context, none) (none, error) { return none{}, nil }
 
-// measurePeriodically sends a probe every 250 ms and records how long it took.
+// measurePeriodically sends probes and records how long each took.
 func (p *latencyProbes) measurePeriodically(ctx context.Context, path string, probe func() bool) {
 	for range wait.Ticks(ctx, probeEvery) {
 		begun := time.Now()

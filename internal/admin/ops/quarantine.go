@@ -72,17 +72,20 @@ func (s *Service) exchangeMarks(ctx context.Context) {
 	defer x.queries.Wait()
 
 	for pause := marksInterval; ; {
-		next := marksInterval
+		isLinkNew := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.linked:
-			next = memberListDelay
+			isLinkNew = true
 		case <-s.guard.Changed():
 		case <-x.changed:
-		case <-time.After(wait.AlignToGrid(pause)):
+		case <-time.After(pause):
 		}
-		pause = next
+		pause = wait.AlignToTick(marksInterval)
+		if isLinkNew {
+			pause = memberListDelay
+		}
 
 		x.update(ctx, s.cluster.Members())
 		if x.mayRelease(s.router.Table()) {

@@ -193,7 +193,7 @@ func (s *Service) followRevocations(ctx context.Context) {
 			_ = s.pullRevocations(ctx, nodes[rand.IntN(len(nodes))]) // the next poll retries
 		}
 
-		pause := revocationsPollInterval
+		pause := wait.AlignToTick(revocationsPollInterval)
 		if !s.HasRevocations() {
 			pause = revocationsRetryDelay
 		}

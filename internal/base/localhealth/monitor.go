@@ -18,9 +18,8 @@ import (
 )
 
 const (
-	tickInterval = 100 * time.Millisecond
 	// MaxGap is the longest time between two ticks that counts as running.
-	MaxGap = tickInterval + wait.TimerGrid
+	MaxGap = wait.Tick + 25*time.Millisecond
 
 	queueDelayWindow = 15 * time.Second // the usual scrape interval
 )
@@ -40,7 +39,7 @@ type DelayMonitor struct {
 // Run measures until ctx is done. Give it a goroutine of its own, so that no work for clients delays it. hasLease may be nil.
 func (m *DelayMonitor) Run(ctx context.Context, hasLease func(time.Time) bool) {
 	windowStart := time.Now()
-	for now := range wait.Ticks(ctx, tickInterval) {
+	for now := range wait.Ticks(ctx, wait.Tick) {
 		m.Tick(now, hasLease == nil || hasLease(now))
 		if now.Sub(windowStart) >= queueDelayWindow {
 			windowStart = now

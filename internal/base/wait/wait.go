@@ -18,25 +18,24 @@ func ForClose(c <-chan struct{}, timeout time.Duration) bool {
 	return sched.Await(c, nil, time.After(timeout)) == sched.Stopped
 }
 
-// TimerGrid is the interval to which periodic timers are aligned. Timers that fire together wake an idle process only once.
-const TimerGrid = 25 * time.Millisecond
+// Tick is the period on which a node runs its periodic work. Timers that fire together wake an idle process only once. Each job has its own
+// goroutine and timer, so one that blocks delays no other.
+const Tick = 100 * time.Millisecond
 
-// AlignToGrid shortens a duration by less than TimerGrid, so that it ends on the grid. It leaves a duration alone that is
-// no multiple of TimerGrid.
-func AlignToGrid(d time.Duration) time.Duration {
-	if d%TimerGrid != 0 {
-		return d
-	}
-	return d - time.Duration(time.Now().UnixNano())%TimerGrid
+// AlignToTick shortens a positive duration so that it ends on a tick. A duration below Tick ends on a multiple of itself, so choose one
+// that divides Tick.
+func AlignToTick(d time.Duration) time.Duration {
+	grid := min(d, Tick)
+	return d.Truncate(grid) - time.Duration(time.Now().UnixNano())%grid
 }
 
-// Ticks yields the time every d, until ctx ends. A loop that is slow misses ticks.
+// Ticks yields the time every d, rounded down to whole ticks, until ctx ends. A loop that is slow misses ticks.
 func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
-		tick := time.NewTimer(AlignToGrid(d))
+		tick := time.NewTimer(AlignToTick(d))
 		defer tick.Stop()
 		for sched.Await(ctx.Done(), nil, tick.C) == sched.TimedOut {
-			tick.Reset(AlignToGrid(d))
+			tick.Reset(AlignToTick(d))
 			if !yield(time.Now()) {
 				return
 			}

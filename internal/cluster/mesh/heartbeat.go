@@ -14,6 +14,8 @@ const (
 	// maxRoundTrip is how many heartbeat intervals a peer that keeps sending may take for a pong. A round trip adds up the delays of two busy
 	// nodes, and a shorter one can still renew the lease before it expires.
 	maxRoundTrip = 5
+
+	checksPerHeartbeat = 5 // with the default heartbeat, one on each wait.Tick
 )
 
 // liveness contains what one lane knows about whether its peer is alive.
@@ -82,7 +84,7 @@ func (t *waitTimer) advance(ran, actual time.Duration) time.Duration {
 	return t.waited
 }
 
-// checkTimeout reports whether a lane must be considered dead. Call it twice in each heartbeat period. On the data lane a pong may have to
+// checkTimeout reports whether a lane must be considered dead. Call it checksPerHeartbeat times in a period. On the data lane a pong may
 // wait behind megabytes of data, so only complete silence counts there. That is enough: in whatever direction a connection is cut, one side
 // reads nothing and closes it.
 func (l *lane) checkTimeout(now, ran, period time.Duration) (hasTimedOut bool) {
@@ -100,11 +102,12 @@ func (l *lane) checkTimeout(now, ran, period time.Duration) (hasTimedOut bool) {
 // heartbeatLoop sends the heartbeats of a link and watches those of the peer, until the link closes.
 func (l *link) heartbeatLoop() {
 	period := l.mesh.opt.Heartbeat
-	tick := time.NewTimer(period / 2)
+	checkInterval := max(period/checksPerHeartbeat, time.Millisecond)
+	tick := time.NewTimer(wait.AlignToTick(checkInterval))
 	defer tick.Stop()
 
 	checkedAt := l.mesh.opt.LocalHealth.Now()
-	for n := 0; ; n++ {
+	for pingAt := time.Duration(0); ; {
 		ran := l.mesh.opt.LocalHealth.Now().Sub(checkedAt)
 		checkedAt = checkedAt.Add(ran)
 		now := l.mesh.sinceStart()
@@ -117,18 +120,19 @@ func (l *link) heartbeatLoop() {
 			return
 		}
 
-		for _, a := range l.lanes {
-			if n%2 == 0 {
+		if now >= pingAt {
+			pingAt = now + wait.AlignToTick(period) - checkInterval/2 // between two checks, so that jitter cannot postpone the ping
+			for _, a := range l.lanes {
 				a.sendPing(now)
+				a.updateGauges()
 			}
-			a.updateGauges()
 		}
 
 		select {
 		case <-l.closing:
 			return
 		case <-tick.C:
-			tick.Reset(wait.AlignToGrid(period / 2))
+			tick.Reset(wait.AlignToTick(checkInterval))
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"gamed/internal/base/wait"
 )
 
-const measureInterval = 100 * time.Millisecond
+const measureInterval = wait.Tick
 
 // goLimitWithin returns the Go runtime's memory limit for a control group whose limit is ofGroup. It is lower, so that the garbage
 // collector works harder before the kernel kills the process. The rest is for the program's code and the kernel: a tenth of ofGroup or
@@ -132,7 +132,7 @@ const (
 func (w *Watcher) collectGarbageWhileTight(ctx context.Context) {
 	cycles := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
 	var lastCycle uint64
-	for pause := minCollectPause; wait.Sleep(ctx, pause); lastCycle = cycles[0].Value.Uint64() {
+	for pause := minCollectPause; wait.Sleep(ctx, wait.AlignToTick(pause)); lastCycle = cycles[0].Value.Uint64() {
 		metrics.Read(cycles)
 		if w.budget.OwnLevel() == budget.Ample || cycles[0].Value.Uint64() != lastCycle {
 			continue
