@@ -219,7 +219,7 @@ func (q *wakeUpQueue) search(now time.Time, alarms map[string]Alarm, records map
 // LoadDue starts to load up to limit entities of a partition whose alarms are due, and returns their number. now is on the cluster's clock.
 // done is called once for each, under the partition's lock. If isLoaded is true, the caller must activate the entity.
 func (ps *Partitions) LoadDue(partitionID uint16, now time.Time, limit int, done func(key string, isLoaded bool)) (count int) {
-	if !ps.Owns(partitionID) {
+	if !ps.activity[partitionID].mayHaveDueAlarm(now) || !ps.Owns(partitionID) {
 		return 0
 	}
 

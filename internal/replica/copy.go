@@ -256,8 +256,10 @@ func (p *partition) handleUpdate(u *update) {
 }
 
 // isDiskFailing reports whether this node has received changes from the partition's owner that it cannot write to its disk.
-func (p *partition) isDiskFailing() bool {
-	return p.parent.opt.Store == store.InFiles && p.writes.position < p.copy.position && p.parent.StoreFailure() != nil
+func (p *partition) isDiskFailing() bool { return p.isDiskBehind() && p.parent.StoreFailure() != nil }
+
+func (p *partition) isDiskBehind() bool {
+	return p.parent.opt.Store == store.InFiles && p.writes.position < p.copy.position
 }
 
 func (p *partition) sendConfirmation() {

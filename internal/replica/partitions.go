@@ -23,6 +23,8 @@ type Partitions struct {
 	opt        PartitionsOptions
 	table      atomic.Pointer[shard.Table]
 	partitions [shard.Partitions]partition
+	activity   [shard.Partitions]activity // apart from partitions, so that skipping them reads little memory
+	total      census                     // the sum of partition.counted; only Tick uses it
 
 	lastProcess envelope.NodeID // the last process that ran on this data directory; zero: none. Only Install uses it
 
@@ -84,7 +86,8 @@ type partition struct {
 	isOwned  atomic.Bool   // owner is set
 	lastHeld atomic.Uint64 // the number of the last held message
 
-	mu         sync.Mutex // guards what follows
+	mu         partitionMutex // guards what follows
+	counted    census         // as of the last tick
 	role       shard.Role
 	assignment shard.Assignment
 	ownerNode  envelope.NodeID // the owner by this node's table; zero: there is none
@@ -131,6 +134,7 @@ func NewPartitions(opt PartitionsOptions) *Partitions {
 	for i := range ps.partitions {
 		ps.partitions[i].parent = ps
 		ps.partitions[i].number = uint16(i)
+		ps.partitions[i].mu.activity = &ps.activity[i]
 	}
 	return ps
 }
@@ -321,39 +325,6 @@ func (ps *Partitions) Count(prefix string, chosen func(partitionID uint16) bool)
 		}
 	}
 	return n
-}
-
-// Tick retries the requests that have timed out. Call it about ten times a second. It returns the average number of entities in the
-// partitions that have any.
-func (ps *Partitions) Tick(now time.Time) (entities int) {
-	ps.now.Store(int64(now.Sub(ps.epoch)))
-	used := 0
-	alarms := 0
-	for p := range ps.allLocked {
-		entities += len(p.records)
-		alarms += len(p.alarms.byKey)
-		used += min(len(p.records), 1)
-		p.expireBlockedReads(now)
-		p.failQueries(func(q pendingQuery) bool { return now.Sub(q.sentAt) >= queryTimeout })
-		p.failStartWaiters(func(r readJob) bool { return now.Sub(r.since) >= blockedReadTimeout })
-		p.continueStart()
-		if p.fork.hasOwned {
-			p.askToUndoFork(now)
-		}
-		if p.owner != nil {
-			p.retryOrUpdateFollowers(now)
-			p.evictDeletedRecords()
-			p.evictFetchedRecords()
-			p.updateFlush()
-		} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
-			p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner
-			p.askToRepeatVersionCheck()
-		} else if !p.copy.hasReportedDiskFailure && p.isDiskFailing() {
-			p.sendConfirmation()
-		}
-	}
-	ps.opt.Memory.SetAlarms(alarms)
-	return entities / max(used, 1)
 }
 
 // StreamRestarts returns how often this node has replaced a replication stream. The first stream to a follower does not count.

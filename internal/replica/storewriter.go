@@ -438,7 +438,7 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 	began := time.Now()
 	loggedAt := time.Now()
 	entities := 0
-	for partitionID := range uint16(shard.Partitions) {
+	for partitionID := range sw.partitions.active {
 		owner := sw.partitions.ownerStateIfRestoreDue(partitionID)
 		if owner == nil || sw.currentReadError() != nil { // a full disk can still be read
 			continue

@@ -42,6 +42,28 @@ func (w *world) checkDurable(key, what string, notBefore time.Duration, hasChang
 	}
 }
 
+// idleCheckInterval is no multiple of the nodes' tick, so that the checks meet all its phases.
+const idleCheckInterval = 495 * time.Millisecond
+
+// checkIdlePartitions checks that the partitions which a tick skips have nothing to do. It returns the number of the others.
+func (w *world) checkIdlePartitions() (active int) {
+	for _, n := range w.slots {
+		if !n.runs() {
+			continue
+		}
+
+		traffic := w.digest.Sum64()
+		idle, err := n.core.Partitions.CheckIdle()
+		if err != nil {
+			w.fail("%s: %v", n.id.Name, err)
+		} else if w.digest.Sum64() != traffic {
+			w.fail("%s: an idle partition had a message to send", n.id.Name)
+		}
+		active += shard.Partitions - idle
+	}
+	return active
+}
+
 // awaitEach fails the run unless each violation that find reports now ends within the limit. Clients may keep playing meanwhile, so the
 // violations need not all end at the same moment.
 func (w *world) awaitEach(limit time.Duration, find func() []string) {

@@ -673,6 +673,9 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 		}
 
 		w.scheduler.runUntilIdle()
+		if w.now()%idleCheckInterval < step {
+			w.checkIdlePartitions()
+		}
 		if done != nil && done() {
 			return true
 		}
