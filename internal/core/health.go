@@ -61,7 +61,10 @@ func (c *Core) handleHealthPing(from shard.NodeID, m *healthPing) {
 	c.Workers.OnFirstFree(func() { _ = c.opt.Cluster.Send(from, envelope.Pack("", reply)) })
 }
 
-func (h *peerHealth) handleReply(from shard.NodeID, m *healthReply) {
+func (c *Core) handleHealthReply(from shard.NodeID, m *healthReply) {
+	c.StoreWriter.ObservePeerLatency(m.StoreLatency)
+
+	h := &c.peerHealth
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.pinger.HandleReply(time.Since(h.epoch), from, m.SentAt, m.StoreLatency)

@@ -135,7 +135,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.HealthPing:
 		envelope.Open(e, func(m *healthPing) { l.handleHealthPing(from, m) })
 	case envelope.HealthReply:
-		envelope.Open(e, func(m *healthReply) { l.peerHealth.handleReply(from, m) })
+		envelope.Open(e, func(m *healthReply) { l.handleHealthReply(from, m) })
 	case envelope.Standing:
 		envelope.Open(e, l.deliverStandingToMembers)
 	case envelope.ClockProbe:

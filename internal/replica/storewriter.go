@@ -30,11 +30,11 @@ type StoreWriter struct {
 	opt        StoreWriterOptions
 	metrics    *storeMetrics
 
-	writing    atomic.Pointer[pendingWrite] // nil: no write is in progress
-	isSlow     atomic.Bool                  // the last write was slow for its size
-	latency    atomic.Int64                 // nanoseconds for the last small write to files, or test read of a database
-	measuredAt time.Time                    // when the latency of files was last measured; only Run uses it
-	watching   sync.Mutex                   // held by checkDatabaseForLostWrites, so that it counts each loss once
+	writing   atomic.Pointer[pendingWrite] // nil: no write is in progress
+	isSlow    atomic.Bool                  // the last write was slow for its size
+	latency   atomic.Int64                 // nanoseconds for the last small write to files, or test read of a database
+	diskTests diskTestSchedule
+	watching  sync.Mutex // held by checkDatabaseForLostWrites, so that it counts each loss once
 
 	hasBadEntityBlocks bool // a repair of the files would lose entities; only maintainFiles uses it
 
@@ -68,7 +68,6 @@ const (
 	maxGather        = 5 * time.Millisecond   // under load, writes begin up to this far apart, so that more changes share an fsync
 	testInterval     = 2 * wait.Tick
 	slowWrite        = time.Second     // a write is slow after this time plus allowanceFor its size
-	latencyInterval  = time.Second     // a file store gets a test write when its measured latency is older than this
 	smallWriteBytes  = 64 << 10        // larger writes do not count for Latency, because their time depends on the load
 	writeTimeout     = 5 * time.Second // an attempt times out after this time plus allowanceFor its size
 	scanTimeout      = 5 * time.Minute // for one partition
@@ -157,6 +156,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 				b.takenAt = now
 			}
 			sw.writeWithRetries(ctx, batches)
+			sw.diskTests.markActive(time.Now())
 			if pause := min(time.Duration(len(batches)-1)*time.Millisecond, maxGather) - time.Since(now); pause > 0 {
 				wait.Sleep(ctx, pause)
 			}
@@ -181,7 +181,7 @@ func (sw *StoreWriter) retestSlowFiles(ctx context.Context) {
 // health.
 func (sw *StoreWriter) isTestWriteDue() bool {
 	hasPeers := len(sw.partitions.table.Load().Members) > 1
-	return sw.partitions.opt.Store == store.InFiles && hasPeers && time.Since(sw.measuredAt) >= latencyInterval
+	return sw.partitions.opt.Store == store.InFiles && hasPeers && sw.diskTests.isDue(time.Now())
 }
 
 // testWrite syncs the files without changing an entity.
@@ -199,8 +199,18 @@ func (sw *StoreWriter) testWrite(ctx context.Context) (works bool) {
 }
 
 func (sw *StoreWriter) recordSyncLatency(began time.Time) {
-	sw.measuredAt = time.Now()
-	sw.latency.Store(int64(sw.measuredAt.Sub(began)))
+	now := time.Now()
+	sw.latency.Store(int64(now.Sub(began)))
+	sw.diskTests.measuredAt = now
+	sw.diskTests.observe(now, now.Sub(began))
+}
+
+// ObservePeerLatency takes the Latency of another node. If all disks become slow together, this node's old measurement must not make that
+// node look like the only slow one. A nil StoreWriter ignores it.
+func (sw *StoreWriter) ObservePeerLatency(latency time.Duration) {
+	if sw != nil {
+		sw.diskTests.observe(time.Now(), latency)
+	}
 }
 
 // Latency returns the time of the last small write to the files. For a database it is the time of the last test read, because only the
