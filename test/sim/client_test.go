@@ -110,7 +110,7 @@ func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
 func (k *conn) write(to *[]byte, b []byte) {
 	if !k.closed.Load() {
 		k.w.record(k.node.id.Name, k.player, b)
-		k.w.clientBytes += len(b)
+		k.w.clientWrites++
 		*to = append(*to, b...)
 	}
 }

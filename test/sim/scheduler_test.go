@@ -16,7 +16,8 @@ import (
 type scheduler struct {
 	random  *rand.Rand
 	tickets uint64
-	current *node // the process of the running goroutine; nil for the test's own code
+	onTurn  func() // called when a goroutine of a node wakes up; may be nil
+	current *node  // the process of the running goroutine; nil for the test's own code
 	wake    chan struct{}
 	stop    chan struct{}
 
@@ -61,6 +62,9 @@ func (s *scheduler) Ticket() (awaitTurn func()) {
 		wait.TrySignal(s.wake)
 		<-turn
 		s.current = process
+		if s.onTurn != nil && process != nil {
+			s.onTurn()
+		}
 	}
 }
 

@@ -45,7 +45,7 @@ type world struct {
 	rejects        func(*envelope.Envelope) bool // selects envelopes for which all lanes are full; may be nil
 	drops          func(*envelope.Envelope) bool // selects envelopes that their receivers drop in silence; may be nil
 	playerMessages int                           // the envelopes between nodes, without the overhead
-	clientBytes    int                           // sent to all clients
+	clientWrites   int                           // to all clients
 
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays

@@ -26,13 +26,14 @@ type Memory struct {
 	// panics: the faults of a simulated disk happen while its process is down, so a gap is a bug in the writer.
 	OnGap func(description string)
 
-	mu           sync.Mutex // guards what follows
-	isDown       bool
-	isIncomplete bool
-	extraDelay   time.Duration
-	lateWrites   []func() // writes that have failed for their caller, and still arrive
-	partitions   [shard.Partitions]partition
-	claim        store.Claim
+	mu            sync.Mutex // guards what follows
+	isDown        bool
+	isIncomplete  bool
+	extraDelay    time.Duration
+	saves, writes int
+	lateWrites    []func() // writes that have failed for their caller, and still arrive
+	partitions    [shard.Partitions]partition
+	claim         store.Claim
 }
 
 type partition struct {
@@ -90,10 +91,21 @@ func (m *Memory) withLockUnlessDown(f func() error) error {
 	return f()
 }
 
+// Usage returns how often Save was called, and with how many entities in total.
+func (m *Memory) Usage() (saves, writes int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.saves, m.writes
+}
+
 // Save implements store.Store.
 func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
 	m.mu.Lock()
 	delay := m.Delay + m.extraDelay
+	m.saves++
+	for i := range batches {
+		m.writes += len(batches[i].Writes)
+	}
 	m.mu.Unlock()
 	if !wait.Sleep(ctx, delay) {
 		return nil, ctx.Err()
