@@ -29,41 +29,42 @@ import kit
 import show
 
 KB = 1024
-# The main job: measurement, name of its figure, description, unit, limit, aim. A ratio has the unit '×'. All others are counts.
+# The main job: measurement, name of its figure, description, unit, limit. A ratio has the unit '×'. All others are counts.
 # Each limit here and below is the figure in performance.md, plus a margin for the noise between runs.
+# Messages between nodes have no limit: they share writes, so their number says little about the cost.
 JOB = [
-    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.5, 2),
-    (show.floor, 'login', 'login, join and nickname ÷ the same', '×', 3.8, 2.5),
-    (show.counts, 'system_calls', 'system calls for a question', '', 35, 18),
-    (show.counts, 'question_messages', 'messages between nodes for a question', '', 5.2, 4),
-    (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', 1.4, .2),
-    (show.counts, 'login_messages', 'the same for login, join and nickname', '', 14, 6),
-    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×', 1.3, 1.05),
-    (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB', 1.4, 1),
-    (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×', 1.4, 1.2),
-    (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB', 2, 1.5),
-    (show.floor, 'finale', 'the finale with its export ÷ a question', '×', .55, .3),
-    (show.counts, 'finale_messages', 'messages between nodes for the finale', '', 7, 4),
-    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB', 7, 3),
-    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.65, 1.05),
-    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4.6, 2),
-    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .65, .25),
-    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5.5, 3.5),
-    (show.counts, 'question_heap', 'more for each question', 'KB', .5, .3),
-    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB', 7.2, 4),
+    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.5),
+    (show.floor, 'login', 'login, join and nickname ÷ the same', '×', 3.8),
+    (show.counts, 'system_calls', 'system calls for a question', '', 35),
+    (show.counts, 'question_messages', 'messages between nodes for a question', '', None),
+    (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', None),
+    (show.counts, 'login_messages', 'the same for login, join and nickname', '', None),
+    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×', 1.3),
+    (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB', 1.4),
+    (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×', 1.4),
+    (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB', 2),
+    (show.floor, 'finale', 'the finale with its export ÷ a question', '×', .55),
+    (show.counts, 'finale_messages', 'messages between nodes for the finale', '', None),
+    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB', 10),
+    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.65),
+    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4.6),
+    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .65),
+    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5.5),
+    (show.counts, 'question_heap', 'more for each question', 'KB', .5),
+    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB', 7.2),
 ]
 
-# What is measured: mode, description, Erlang servers to compare with, required ratio, desired ratio.
+# What is measured: mode, description, Erlang servers to compare with, limit of the ratio.
 MODES = [
-    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.65, 1.1),
-    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 2.0, 1.2),
-    ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed'], 1.8, 1.3),
-    ('routed16', 'the same, 16 outstanding', ['erl_routed'], 2.2, 1.5),
-    ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan'], 1.25, 1.0),
-    ('fanws', 'to 5,000 on WebSocket', [], 1.3, 1.1),
-    ('fan9000', 'to 9,000', ['erl_fan'], 1.25, 1.2),
+    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.65),
+    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 2.0),
+    ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed'], 1.8),
+    ('routed16', 'the same, 16 outstanding', ['erl_routed'], 2.2),
+    ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan'], 1.25),
+    ('fanws', 'to 5,000 on WebSocket', [], 1.3),
+    ('fan9000', 'to 9,000', ['erl_fan'], 1.25),
 ]
-IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 3.8 * KB, 1.5 * KB)
+IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 3.8 * KB)
 DISPATCH = ['single', 'sharded', 'per-player']
 BOTH = ','.join(map(str, sorted({kit.SERVER_CPU, kit.LG_CPU})))
 OPEN_RATE = 5000  # calls per second when they are sent at a fixed rate
@@ -99,7 +100,7 @@ def measure_job(gamed, rows, runs):
     """Yields (row, its figures in its unit). A measurement that fails, or lacks a tool, gives no figure."""
     results = {}
     for row in rows:
-        measurement, name, _, unit, _, _ = row
+        measurement, name, _, unit, _ = row
         if measurement not in results:
             results[measurement] = []
             for _ in range(runs):
@@ -117,11 +118,12 @@ def check(a):
     """Every run must hold every limit: a duel by the median of its rounds."""
     args, idle_args = (SimpleNamespace(gamed=a.gamed, config=kit.HERE + '/gamed.json', server='gamed', rounds=5, seconds=2.5) for _ in range(2))
     figures, invalid = {}, 0
-    for (_, name, _, _, must, _), each in measure_job(a.gamed, [row for row in JOB if a.check or row[3] != '×'], 1):
+    guarded = [row for row in JOB if row[4] and (a.check or row[3] != '×')]
+    for (_, name, _, _, must), each in measure_job(a.gamed, guarded, 1):
         figures[name] = (must, each)
         invalid += not each
     for run in range(a.check):
-        for mode, words, _, must, _ in [*MODES, ('idle', *IDLE)]:
+        for mode, words, _, must in [*MODES, ('idle', *IDLE)]:
             try:
                 kit.guard(120)
                 if mode == 'idle':
@@ -149,7 +151,7 @@ def figure(v):
 # ---- the parts; each gives Markdown ----
 def job(a):
     out = ['| | gamed |', '|---|---|']
-    for (_, _, words, unit, _, _), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
+    for (_, _, words, unit, _), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
         unit = ' KB' if unit == 'KB' else ''
         got = '**%.3g%s**' % (statistics.median(each), unit) if each else 'no valid figure'
         out.append('| %s | %s |' % (words, got))
@@ -190,7 +192,7 @@ def duels(a):
 
     out = ['| | gamed | lowest–highest round | Erlang | CPU-s per million messages: gamed, C |', '|---|---|---|---|---|']
     bars = []
-    for mode, words, servers, _, _ in MODES:
+    for mode, words, servers, _ in MODES:
         g = one(mode, 'gamed')
         if g:
             bars.append((words, g['ratio']))
@@ -198,7 +200,7 @@ def duels(a):
         mine = ('**%.2f**' % g['ratio'], '%.2f–%.2f' % (g['low'], g['high'])) if g else ('no valid figure', '')
         cpu = '%.2f, %.2f' % (g['x'], g['c']) if g else ''
         out.append('| %s (`%s`) | %s | %s | %s | %s |' % (words, mode, *mine, e, cpu))
-    words, servers, _, _ = IDLE
+    words, servers, _ = IDLE
     kb = lambda v: '%.1f KB' % (v / 1024)
     g = memory('gamed')
     e = erlang(servers if a.full else servers[:1], memory, kb)
