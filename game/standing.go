@@ -26,7 +26,19 @@ func Standing[S, T any](f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 // no write per player. All parts have it before a later round or query is counted. It panics if the room has no Standing.
 func (c *RoomContext) PublishStanding() {
 	c.requireHandler("Standing", "")
-	c.raw.PublishStanding(c.room.currentStanding(c))
+	c.raw.PublishStanding(c.room.currentStanding(c), false)
+}
+
+// PublishStandingQuietly is [RoomContext.PublishStanding] for a change that the parts only read, such as the opening of a question. A part
+// that has the previous standing gets this one without running a handler, neither [OnStanding] nor [DerivedPushes]. In a crowd that is
+// much cheaper.
+//
+// The handlers may run nevertheless, for example after a fault. They always do for the first call since the room was loaded,
+// because a restored room may be behind its parts.
+func (c *RoomContext) PublishStandingQuietly() {
+	c.requireHandler("Standing", "")
+	c.raw.PublishStanding(c.room.currentStanding(c), *c.raw.MayBeQuiet)
+	*c.raw.MayBeQuiet = true
 }
 
 func (r *typedRoom[S]) currentStanding(c *RoomContext) part.Payload {

@@ -25,6 +25,7 @@ type Part struct {
 	EndsWithRoom    bool // only players
 	IsBindingStored bool // only players: the Incarnation field is persisted
 	IsSettled       bool // only players: the part needs no standing after the one that it has
+	SkipsPushes     bool // only players: all standings since PushedStanding were quiet
 	isUnreadable    bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
 	awaitsRelease   bool // it is unreadable only because the code that decodes its state is quarantined
 	game            *part.Game
@@ -43,6 +44,8 @@ type Standing struct {
 	Room   part.Incarnation
 	Number uint64 // grows each time the game publishes a standing
 	Digest uint64 // the membership.Digest of the payload
+
+	QuietAfter uint64 // see membership.Standing
 }
 
 // Value returns the standing for a game's handler. s may be nil.

@@ -31,6 +31,7 @@ type Frame struct {
 	Roster     Roster     // rooms: the members
 	Entries    Entries    // rooms
 	Clock      PlayClock  // rooms
+	MayBeQuiet *bool      // rooms: the game has asked for a quiet standing before, since the room was loaded
 	Tallies    Tallies    // player parts
 	Membership Membership // player parts
 	Identity   *Identity  // player parts; nil: the player has no session

@@ -20,7 +20,7 @@ const (
 	EffectCast                                // Address, Event, Payload
 	EffectBroadcast                           // Event, Payload: push to the room's stream
 	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
-	EffectStanding                            // Payload: send to the player parts
+	EffectStanding                            // Payload, IsQuiet: send to the player parts
 	EffectTimer                               // Name, After
 	EffectCancel                              // Name
 	EffectCollect                             // Tally
@@ -61,6 +61,7 @@ const MaxLatestKey = 64
 // Effect is one action that a handler asked for. Which fields are set depends on Kind.
 type Effect struct {
 	Kind    EffectKind
+	IsQuiet bool
 	Event   string
 	Name    string
 	Address Address
@@ -182,8 +183,9 @@ func (c *Context) Deliver(to Address, event string, v any) {
 
 // PublishStanding (room part) sends the result of Room.Standing to the player parts, not to their clients. It is not ordered relative to
 // the pushes of Broadcast. A later Collect includes everything that the parts added to tallies when they got the standing.
-func (c *Context) PublishStanding(standing Payload) {
-	c.addEffect(Effect{Kind: EffectStanding, Payload: standing})
+// If isQuiet is set, the parts that have the previous standing run no hook.
+func (c *Context) PublishStanding(standing Payload, isQuiet bool) {
+	c.addEffect(Effect{Kind: EffectStanding, Payload: standing, IsQuiet: isQuiet})
 }
 
 // Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already

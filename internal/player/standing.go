@@ -72,8 +72,7 @@ func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Pay
 // persisted: whenever one may have been lost, the game derives them again.
 func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 	for _, pt := range p.parts {
-		isDue := pt.Standing != pt.PushedStanding && pt.Caps.DerivesPushes
-		if !isDue || p.session == nil || !p.session.canTakePushes() {
+		if !standings.OwesPushes(pt) || p.session == nil || !p.session.canTakePushes() {
 			continue
 		}
 

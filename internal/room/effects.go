@@ -47,6 +47,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.HasExpiry = r.Timers.Period("", actor.Expiry) > 0
 	f.Roster = &r.members
 	f.Entries = &r.entries
+	f.MayBeQuiet = &r.standing.mayBeQuiet
 	r.local.clock = clockReader{room: r, now: f.At}
 	f.Clock = &r.local.clock
 }
@@ -84,7 +85,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		}
 	case part.EffectMirror: // the value is stored already, and there are no branches to send it to
 	case part.EffectStanding:
-		r.standing.publish(w, e.Payload)
+		r.standing.publish(w, e.Payload, e.IsQuiet)
 	case part.EffectCollect:
 		r.collect(w, *e.Tally)
 	case part.EffectOpenRound:

@@ -260,7 +260,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	case "droppable":
 		c.Broadcast("tick", nil, part.Droppable(), part.Except(me))
 	case "news":
-		c.PublishStanding(r.Standing(c))
+		c.PublishStanding(r.Standing(c), false)
 	case "collect":
 		c.Collect(part.FinalTally("r"))
 	case "ask":

@@ -19,6 +19,8 @@ import (
 type standingPublisher struct {
 	room   *Entity
 	number uint64 // of the last publication; 0 if there was none
+
+	mayBeQuiet bool // see part.Frame. The lead of branches needs it too, although it publishes nothing itself
 }
 
 func (s *standingPublisher) isEnabled() bool {
@@ -27,9 +29,14 @@ func (s *standingPublisher) isEnabled() bool {
 
 // publish sends a new version of the room's standing. Each node gets it before any later request for a round's sum, so the sum includes
 // what the player parts added in response.
-func (s *standingPublisher) publish(w *shard.Worker, payload part.Payload) {
+func (s *standingPublisher) publish(w *shard.Worker, payload part.Payload, isQuiet bool) {
+	previous := s.number
 	s.advance(w)
-	s.sendToAllNodes(s.message(payload))
+	standing := s.message(payload)
+	if isQuiet {
+		standing.QuietAfter = previous
+	}
+	s.sendToAllNodes(standing)
 }
 
 // advance takes the next version number from the clock. A plain counter would not do: a power cut may have rolled the room back, while

@@ -128,6 +128,9 @@ type Standing struct {
 	// IsDelivering is set in a reply if a durable message (Deliver) from the room to that player has no outcome yet. The player part must
 	// not be deleted before then.
 	IsDelivering bool `msgpack:"is_delivering,omitempty"`
+
+	// QuietAfter is the number of the previous standing, if a part that has that one needs to run no hook for this one. Otherwise it is 0.
+	QuietAfter uint64 `msgpack:"quiet_after,omitempty"`
 }
 
 // Digest identifies the payload of a standing, like an ETag in HTTP. It is never 0. A join or a request for the standing has the digest of

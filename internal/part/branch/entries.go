@@ -39,6 +39,7 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		}
 	case e.Kind == part.EffectStanding:
 		s.IsStanding = true
+		s.IsQuiet = e.IsQuiet
 		r.StandingAt = c.At.UnixNano()
 	case e.Kind == part.EffectClose:
 		r.ClosingSince = cmp.Or(r.ClosingSince, c.At.UnixNano())
@@ -232,7 +233,7 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 		case s.Push != nil: // the push may be late, so the game updates it as for a reconnecting member
 			c.Broadcast(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload))
 		case s.IsStanding: // only this branch knows when its round opened, on its players' clock
-			c.PublishStanding(r.Standing(c))
+			c.PublishStanding(r.Standing(c), s.IsQuiet)
 		case s.Shorten != nil:
 			r.shortenRound(c, s.Shorten)
 		case s.Count != nil:
@@ -241,7 +242,7 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	}
 
 	if entry.IsSnapshot && r.innerCaps.HasStanding {
-		c.PublishStanding(r.Standing(c))
+		c.PublishStanding(r.Standing(c), false)
 	}
 	if entry.IsSnapshot {
 		c.SkipPushes()

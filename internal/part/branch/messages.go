@@ -36,6 +36,8 @@ type step struct {
 	Call       *islandCall  `msgpack:"question,omitempty"`
 	Shorten    *roundLength `msgpack:",omitempty"`
 	StandingV1 *push        `msgpack:"notice,omitempty"` // only a lead on gamed 0.1 sends it
+
+	IsQuiet bool `msgpack:",omitempty"` // qualifies IsStanding, see part.Context.PublishStanding
 }
 
 // push is a push to members.

@@ -18,7 +18,7 @@ func TestFormats_AreStable(t *testing.T) {
 	for _, got := range []part.Payload{
 		encode(&logEntry{1, 2, b, []step{{&push{"e", b, &pushOptions{"p", "g", "x", 1, "k"}}, true, b,
 			&sumRequest{3, "r", true, 0, []string{"i"}, 0, nil},
-			&islandCall{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}, nil, nil}}, true, false, nil, 0}),
+			&islandCall{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}, nil, nil, false}}, true, false, nil, 0}),
 		encode(&report{Members: 1, Answer: &islandReply{2, protocol.CodeOK, b}, Message: &forwardedMessage{part.Address{}, "e", b, true, 3},
 			Sum: &roundSum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
 		encode(&chunkBatch{logPosition{1, "i", 2, nil}, 3, []chunk{{b, true}}, true, 0}),

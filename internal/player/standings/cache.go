@@ -45,7 +45,7 @@ func (c *Cache) Intern(now time.Time, m *membership.Standing) *entity.Standing {
 	standing := old.Standing
 	if isSameVersion := isCached && old.Number == m.Number && old.Room == m.Room; !isSameVersion || !bytes.Equal(old.Payload, m.Payload) {
 		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Room: m.Room, Number: m.Number,
-			Digest: membership.Digest(m.Payload)}
+			Digest: membership.Digest(m.Payload), QuietAfter: m.QuietAfter}
 	}
 	isLatest := !isCached || m.Number >= old.Number
 	if isLatest && m.Number != 0 { // clients can join any number of rooms that have published nothing

@@ -1,7 +1,6 @@
 package standings
 
 import (
-	"maps"
 	"slices"
 
 	"gamed/internal/base/knob"
@@ -26,7 +25,7 @@ type pendingStanding[P Subscriber] struct {
 // Notify gives a room's standing to this worker's members of the topic, a batch at a time. Updating 80,000 members at once would keep all
 // other players of the worker waiting for most of a second. Notify runs on the worker.
 func (s *Subscribers[P]) Notify(w *shard.Worker, topic string, standing *entity.Standing) {
-	recipients := s.findRecipients(topic, standing)
+	recipients := s.offer(topic, standing)
 	if len(recipients) == 0 {
 		return
 	}
@@ -44,9 +43,17 @@ func (s *Subscribers[P]) Notify(w *shard.Worker, topic string, standing *entity.
 	s.scheduleBatch(w)
 }
 
-func (s *Subscribers[P]) findRecipients(topic string, standing *entity.Standing) map[P]struct{} {
-	recipients := maps.Clone(s.topics[topic])
-	maps.DeleteFunc(recipients, func(p P, _ struct{}) bool { return !IsMissing(p.FindPart(topic), standing.Room, standing.Number) })
+// offer gives a quiet standing to the parts that need no hook for it. It returns the players who are still missing the standing.
+func (s *Subscribers[P]) offer(topic string, standing *entity.Standing) (recipients map[P]struct{}) {
+	for p := range sched.Range(s.topics[topic]) {
+		if pt := p.FindPart(topic); !IsMissing(pt, standing.Room, standing.Number) || setQuietly(pt, standing) {
+			continue
+		}
+		if recipients == nil {
+			recipients = make(map[P]struct{}, len(s.topics[topic]))
+		}
+		recipients[p] = struct{}{}
+	}
 	return recipients
 }
 
@@ -101,7 +108,7 @@ func (s *Subscribers[P]) CatchUp(w *shard.Worker, e shard.Entity) Player {
 func (s *Subscribers[P]) Deliver(w *shard.Worker, e shard.Entity, topic string, standing *entity.Standing) {
 	p := s.hostOf(e)
 	pt := p.FindPart(topic)
-	if !IsMissing(pt, standing.Room, standing.Number) {
+	if !IsMissing(pt, standing.Room, standing.Number) || setQuietly(pt, standing) {
 		return
 	}
 	if !Follows(p, pt) {

@@ -73,5 +73,23 @@ func Set(pt *entity.Part, standing *entity.Standing) bool {
 	}
 	pt.Standing = standing
 	pt.IsSettled = false
+	pt.SkipsPushes = false
 	return true
+}
+
+// setQuietly gives pt a quiet standing that it [IsMissing]. It returns false unless pt has exactly the previous one. A part that has missed
+// a standing, or has one that a power cut has undone, must run its hooks.
+func setQuietly(pt *entity.Part, standing *entity.Standing) bool {
+	if standing.QuietAfter == 0 || pt.Standing == nil || pt.Standing.Number != standing.QuietAfter {
+		return false
+	}
+	pt.SkipsPushes = !OwesPushes(pt)
+	pt.Standing = standing
+	return true
+}
+
+// OwesPushes reports whether pt has yet to derive the pushes for its standing.
+func OwesPushes(pt *entity.Part) bool {
+	isSkipped := pt.SkipsPushes && pt.PushedStanding != nil
+	return pt.Standing != pt.PushedStanding && pt.Caps.DerivesPushes && !isSkipped
 }

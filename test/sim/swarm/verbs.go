@@ -312,6 +312,7 @@ func (t *turn) mirror() {
 	t.Mirrored = len(t.Executed)
 	t.room.Mirror(t.view(t.room))
 	t.publishStanding()
+	t.room.PublishStandingQuietly() // a part that misses the first must run its hooks for this one
 }
 
 // openRound names the round after its call. A call that runs again must not reuse that name; Ledger.execute reports the repetition.
