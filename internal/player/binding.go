@@ -69,6 +69,7 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	pt.Incarnation = room
 	pt.Standing = nil
 	pt.PushedStanding = nil
+	p.local.Subscribers.Invalidate(pt.Topic)
 	p.storeBinding(pt)
 }
 

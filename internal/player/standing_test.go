@@ -99,6 +99,14 @@ func TestStanding_BatchedInLargeRoom(t *testing.T) {
 
 		synctest.Wait()
 		want(5, 0)
+
+		r.entity(func(_ *shard.Worker, p *Entity) {
+			before := r.local.Subscribers.HaveReceived("quiz:a", 7, 5)
+			p.setBinding(p.findPart("quiz:a"), 7)
+			if after := r.local.Subscribers.HaveReceived("quiz:a", 7, 5); !before || after {
+				t.Errorf("HaveReceived = %v before and %v after a part lost its standing, want true and false", before, after)
+			}
+		})
 	})
 }
 

@@ -28,13 +28,22 @@ type Subscribers[P Subscriber] struct {
 	topicsMu sync.Mutex                // held while a topic is added to topics or removed, for HasTopic
 	topics   map[string]map[P]struct{} // by topic: members with a player part, and former members that still follow the room
 
+	// received caches the last positive result of HaveReceived for large topics. A show asks twice a second while a question is open.
+	received map[string]version
+
 	pending     []*pendingStanding[P] // oldest first
 	isNotifying bool                  // the next batch of them is in the mailbox
 }
 
+// version identifies a standing of a topic.
+type version struct {
+	room   part.Incarnation
+	number uint64
+}
+
 // NewSubscribers returns an empty set. hostOf converts a player's entity.
 func NewSubscribers[P Subscriber](hostOf func(shard.Entity) P) *Subscribers[P] {
-	return &Subscribers[P]{hostOf: hostOf, topics: map[string]map[P]struct{}{}}
+	return &Subscribers[P]{hostOf: hostOf, topics: map[string]map[P]struct{}{}, received: map[string]version{}}
 }
 
 // Add subscribes a player to a topic's standings. It does nothing unless the player has a part there.
@@ -51,7 +60,11 @@ func (s *Subscribers[P]) Add(p P, topic string) {
 		s.topicsMu.Unlock()
 	}
 	players[p] = struct{}{}
+	s.Invalidate(topic)
 }
+
+// Invalidate must be called when a subscriber's part loses its standing.
+func (s *Subscribers[P]) Invalidate(topic string) { delete(s.received, topic) }
 
 // Remove ends a player's subscription to a topic, if it has one.
 func (s *Subscribers[P]) Remove(p P, topic string) {
@@ -61,6 +74,7 @@ func (s *Subscribers[P]) Remove(p P, topic string) {
 		s.topicsMu.Lock()
 		defer s.topicsMu.Unlock()
 		delete(s.topics, topic)
+		s.Invalidate(topic)
 	}
 }
 
@@ -112,10 +126,18 @@ func (s *Subscribers[P]) Select(topic string, matches func(name string) bool) (k
 
 // HaveReceived reports whether all subscribers of a topic have the standing with this number, or a later one.
 func (s *Subscribers[P]) HaveReceived(topic string, room part.Incarnation, number uint64) bool {
+	wanted := version{room: room, number: number}
+	if s.received[topic] == wanted {
+		return true
+	}
+
 	for p := range sched.Range(s.topics[topic]) {
 		if IsMissing(p.FindPart(topic), room, number) {
 			return false
 		}
+	}
+	if BatchSize.IsExceeded(len(s.topics[topic])) {
+		s.received[topic] = wanted
 	}
 	return true
 }
