@@ -55,6 +55,7 @@ func (r *room) forgetSender(c *game.RoomContext, e erasure) error {
 	if names, _ := newestNames(c).Get(""); slices.ContainsFunc(names, isPlayer) {
 		newestNames(c).Put("", slices.DeleteFunc(names, isPlayer))
 	}
+	r.refreshNames(c) // a poll that is under way may bring the name back
 	if i := slices.Index(r.Winners.Names, player); i >= 0 {
 		r.Winners.Names[i] = erasedName
 	}

@@ -225,6 +225,7 @@ func (r *room) unbanPlayer(c *game.RoomContext, in struct{ Player string }) (non
 
 // publishBans sends the changed ban list to the player parts, and updates the ranks or the winners.
 func (r *room) publishBans(c *game.RoomContext) {
+	r.refreshNames(c)
 	switch r.Phase {
 	case ranking, showing:
 		r.startRanking(c)

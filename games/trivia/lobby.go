@@ -22,9 +22,11 @@ const (
 	namesOnStage = 40
 	maxRenames   = 50
 
-	// Each query sorts all names on the nodes, so a large audience is polled less often.
-	namesPollPerMember = 100 * time.Microsecond
-	namesPollMax       = 10 * time.Second
+	// Each query sorts all names on the nodes, so a large audience is polled less often. After the start, only the host sees the list, and
+	// few names are new.
+	namesPollPerMember     = 100 * time.Microsecond
+	slowNamesPollPerMember = 2 * time.Millisecond
+	namesPollMax           = 10 * time.Second
 )
 
 // lobbyState is what a room stores about its players' names and admission.
@@ -33,6 +35,8 @@ type lobbyState struct {
 	Newest   []namedPlayer `msgpack:",omitempty"` // until the start; in the state, because other clusters do not get the tables
 	Renames  renameList    `msgpack:",omitempty"`
 	ClaimKey string        `msgpack:",omitempty"` // the secret from which the winners' claim codes are derived
+
+	HasStaleNames bool `msgpack:",omitempty"` // the next poll for names is early, see refreshNames
 }
 
 func (l *lobbyState) rename(player, nick string) error {
@@ -70,12 +74,26 @@ func (r room) listsNames(c *game.RoomContext) bool {
 }
 
 func (r room) scheduleNamesPoll(c *game.RoomContext) {
+	perMember := slowNamesPollPerMember
+	if r.Phase == lobby || r.HasStaleNames {
+		perMember = namesPollPerMember
+	}
 	if r.listsNames(c) {
-		c.After("names", min(peekEvery+time.Duration(c.MemberCount())*namesPollPerMember, namesPollMax))
+		c.After("names", min(peekEvery+time.Duration(c.MemberCount())*perMember, namesPollMax))
+	}
+}
+
+// refreshNames makes the next poll as early as in the lobby, so that the host soon sees the effect of a ban, a renaming or an erasure.
+// Further calls do not postpone that poll.
+func (r *room) refreshNames(c *game.RoomContext) {
+	if r.Phase != lobby && r.listsNames(c) && !r.HasStaleNames {
+		r.HasStaleNames = true
+		r.scheduleNamesPoll(c)
 	}
 }
 
 func (r *room) pollNames(c *game.RoomContext) {
+	r.HasStaleNames = false
 	if c.MemberCount() == 0 {
 		r.saveNames(c, nil)
 	} else if r.listsNames(c) {
@@ -191,6 +209,7 @@ func (r *room) renamePlayer(c *game.RoomContext, in renaming) (none game.None, _
 	if b, ok := boards(c).Get(""); ok {
 		r.saveLeaderboard(c, b)
 	}
+	r.refreshNames(c)
 	r.enterPhase(c, r.Phase)
 	return none, nil
 }
@@ -201,6 +220,7 @@ func (r *room) lockShow(c *game.RoomContext, in struct{ Locked bool }) (none gam
 		return none, err
 	}
 	r.IsLocked = in.Locked
+	r.refreshNames(c)
 	r.enterPhase(c, r.Phase)
 	return none, nil
 }

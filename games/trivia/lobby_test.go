@@ -60,6 +60,33 @@ func TestLobby_ListsNewestNames(t *testing.T) {
 	h.me("p109", `"nick":""`)
 }
 
+func TestLobby_ModerationDoesNotWaitForSlowPoll(t *testing.T) {
+	h := open(t, with(hallRules))
+	for i := range 1000 { // the slow poll takes 2.5 s
+		h.join(fmt.Sprint("p", i))
+	}
+	h.arrive("ann", "Rude")
+	h.start()
+	h.Advance(time.Second)
+
+	for range 4 {
+		h.does("rename", `{"player":"ann","nick":"Kind"}`)
+		h.Advance(peekEvery / 2)
+	}
+	h.status(`"nick":"Kind"`)
+	h.Advance(time.Second)
+	h.does("ban", `{"player":"ann"}`)
+	h.Advance(time.Second)
+	h.lacks(h.does("status", "{}"), "Kind")
+	h.does("unban", `{"player":"ann"}`)
+	h.Advance(time.Second)
+	h.status(`"nick":"Kind"`)
+
+	h.arrive("late", "Late")
+	h.Advance(2 * time.Second)
+	h.status(`"nick":"Late"`)
+}
+
 func TestNickname_DuplicatesGetTags(t *testing.T) {
 	h := open(t, with(hallRules))
 	namesakes := []string{"Ann", "ann.", "\u0410nn", "A\u200bnn", "Ａｎｎ", "Ann " + playerTag("p0")}
