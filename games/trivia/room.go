@@ -108,6 +108,7 @@ func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(
 // enterPhase begins a phase, and notifies the player parts and the pages. Decisions about a prize are durable: the parts cannot undo them,
 // so after a power cut the room must not decide again.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
+	isQuiet := r.isQuietChange(c, p)
 	r.Phase = p
 	if p >= judging && r.JudgedAt.IsZero() {
 		r.JudgedAt = c.Now()
@@ -123,9 +124,22 @@ func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	if p == ranking {
 		r.RankedSeq = r.Seq
 	}
-	c.PublishStanding()
+	if isQuiet {
+		c.PublishStandingQuietly()
+	} else {
+		c.PublishStanding()
+	}
 	r.broadcastStage(c)
 	r.updateExpiry(c)
+}
+
+// isQuietChange reports whether the contestants have nothing to store or to push when the show enters a phase. That holds if a question
+// only opens or closes. But a count that may have missed players needs detectLateEntry.
+func (r room) isQuietChange(c *game.RoomContext, next phase) bool {
+	opens := r.Phase != asking && next == asking
+	closes := r.Phase == asking && next == ranking
+	hasCountedAll := r.Result.Uncounted == 0 && !r.Gaps.ofQuestion(r.Q).HasPartialCluster() && len(c.Islands().All()) < 2
+	return opens || closes && hasCountedAll
 }
 
 func (r *room) askNextQuestion(c *game.RoomContext) {
