@@ -176,7 +176,7 @@ func New(opt Options) *Core {
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist,
 		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers
-	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
+	c.Relays = relay.New(min(o.Workers, 4), c.findSink, c.Router, c.rooms.Metrics.Lost.Inc)
 	c.Relays.Sender.Prober = c.Prober
 	c.Relays.MailboxBytes = opt.Memory.Share(mailboxShare)
 	o.MailboxBytes = opt.Memory.Share(mailboxShare)

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/gateway/relay"
 	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/room"
@@ -43,6 +44,14 @@ func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
 		return player.New(c.Players, l.player, key)
 	}
 	return room.New(c.rooms, l.room, key)
+}
+
+// findSink returns the connection with this ID for a relay, or nil if it has ended.
+func (c *Core) findSink(id uint64) relay.Sink {
+	if conn := c.Gateway.Conn(id); conn != nil {
+		return conn
+	}
+	return nil
 }
 
 // Post implements shard.Local.

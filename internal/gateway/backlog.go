@@ -20,7 +20,7 @@ func (g *Gateway) WatchBacklog(connID uint64) {
 }
 
 func (g *Gateway) reportBacklog(sock *socket) {
-	conn, isReporter := sock.conn.(backlogReporter)
+	conn, isReporter := sock.conn.Conn.(backlogReporter)
 	if !isReporter || conn.UnsentBytes() <= maxQuietBacklog {
 		sock.isBacklogWatched.Store(false)
 		return

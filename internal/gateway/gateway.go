@@ -69,7 +69,7 @@ type Gateway struct {
 
 // socket is one connection and its pending requests.
 type socket struct {
-	conn Conn
+	conn CorkedConn
 	id   uint64
 
 	isBacklogWatched atomic.Bool // the player's entity is notified until the client has caught up
@@ -145,7 +145,7 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	}
 
 	sock := &socket{
-		conn:       c,
+		conn:       CorkedConn{Conn: c},
 		id:         c.ID(),
 		key:        key,
 		partition:  shard.PartitionOf(key),
@@ -256,7 +256,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 		sock.mu.Unlock()
 		if first {
-			g.welcome(sock.conn, e.Payload)
+			g.welcome(sock.conn.Conn, e.Payload)
 		}
 		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
 			sock.conn.Interleave()
@@ -279,6 +279,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		frames := e.Payload
 		hasGap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
+			sock.conn.expectOwnPush(time.Now())
 			frames, hasGap = sock.own.dropDuplicateAndEarlyPushes(frames)
 		}
 

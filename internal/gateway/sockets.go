@@ -100,9 +100,9 @@ func (g *Gateway) allSockets(yield func(*socket) bool) {
 }
 
 // Conn returns the connection with this ID, or nil if it has ended.
-func (g *Gateway) Conn(id uint64) Conn {
+func (g *Gateway) Conn(id uint64) *CorkedConn {
 	if sock := g.findSocket(id); sock != nil {
-		return sock.conn
+		return &sock.conn
 	}
 	return nil
 }
