@@ -204,6 +204,15 @@ func (c *RoomContext) Broadcast(event AnyName, v any, options ...Option) {
 	c.raw.Broadcast(eventName(event, v), v, buffer.toRuntime(options)...)
 }
 
+// BroadcastCorked is [RoomContext.Broadcast] for an event that a push of each member's own follows, such as a result and the verdicts of
+// [DerivedPushes]. Both then reach the client in one write, which in a crowd saves much CPU time. Call it before PublishStanding.
+//
+// The event waits at the member's socket for the next push or reply, for at most 0.3 s. It delays nothing else, and the order is kept.
+// That wait is not stoppage time, so do not cork an event that starts a player's time.
+func (c *RoomContext) BroadcastCorked(event AnyName, v any) {
+	c.raw.PushToStream(eventName(event, v), v, part.ClassCorked)
+}
+
 // Send pushes an event to one member, in order with the room's other pushes. For a player who is not a member it does nothing. The push
 // is outside the stream: a member who may have missed it gets the [View] as the push "state". That happens after a
 // reconnect, a failover, a move of the room, or an overload. It has the limits of Broadcast.

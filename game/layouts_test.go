@@ -181,6 +181,7 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 		"Task.Start":             reads(onLead, func(c ctx) any { return layoutTask.Start(c, 0) }),
 		"Task.Stop":              does(onLead, func(c ctx) { layoutTask.Stop(c, 0) }),
 		"Broadcast":              does(onLead, func(c ctx) { c.Broadcast(news, counter{}) }),
+		"BroadcastCorked":        does(onLead, func(c ctx) { c.BroadcastCorked(news, counter{}) }),
 		"Broadcast.To":           does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.To("red")) }),
 		"Broadcast.Except":       does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.Except("ann")) }),
 		"AfterPlay":              does(onLead, func(c ctx) { c.AfterPlay("timer", time.Second) }),

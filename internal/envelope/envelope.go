@@ -79,7 +79,7 @@ func (f Flags) Has(flags Flags) bool { return f&flags != 0 }
 type Envelope struct {
 	Kind      Kind
 	Hops      uint8      // how often the message was rerouted after it had missed its owner
-	Class     part.Class // whether the gateway may drop or replace a push that has no offset
+	Class     part.Class // whether the gateway may drop or replace a push that has no offset, or cork one that has
 	Flags     Flags
 	Partition uint16 // the partition of Key
 	Link      uint32 // not encoded. If not 0, the envelope may leave only over the link of this number

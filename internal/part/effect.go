@@ -18,7 +18,7 @@ const (
 	EffectPush                                // Event, Payload: push to the player's own stream
 	EffectCall                                // Address, Event, Payload, Name (tag), Island
 	EffectCast                                // Address, Event, Payload
-	EffectBroadcast                           // Event, Payload: push to the room's stream
+	EffectBroadcast                           // Event, Payload, Class: push to the room's stream
 	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
 	EffectStanding                            // Payload, IsQuiet: send to the player parts
 	EffectTimer                               // Name, After
@@ -48,11 +48,12 @@ const (
 // reading.
 type Class uint8
 
-// The classes. Pushes of a stream, replies and pushes to a single player are always ClassKept.
+// The classes. Pushes of a stream, replies and pushes to a single player are always kept.
 const (
 	ClassKept      Class = iota // it is queued; on overflow, the server closes the connection (slow_consumer), and the client may resume
 	ClassDroppable              // the server drops it first
 	ClassLatest                 // a newer push with the same key replaces it
+	ClassCorked                 // only in a stream: like ClassKept, but it may wait for the socket's next write
 )
 
 // MaxLatestKey is the longest key of Latest, in bytes.

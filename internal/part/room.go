@@ -75,8 +75,13 @@ func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 		c.pushOutsideStream("", event, v, options)
 		return 0
 	}
+	return c.PushToStream(event, v, ClassKept)
+}
+
+// PushToStream (room part) is Broadcast without options. class is ClassKept or ClassCorked.
+func (c *Context) PushToStream(event string, v any, class Class) uint64 {
 	c.streamPushes++
-	c.addEffect(Effect{Kind: EffectBroadcast, Event: event, Payload: PayloadOf(v)})
+	c.addEffect(Effect{Kind: EffectBroadcast, Event: event, Payload: PayloadOf(v), Class: class})
 	return c.StreamOffset()
 }
 

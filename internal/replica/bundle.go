@@ -16,7 +16,7 @@ var (
 
 // bundlePushes merges the pushes that follow each other on their way to a node. The order of the messages to each node stays the same.
 func (b *messageBatch) bundlePushes() {
-	if b == nil || !minMessagesForBundles.IsReached(len(b.list)) {
+	if b == nil || !minMessagesForBundles.IsReached(len(b.list)) && !b.hasCorkedPush() {
 		return
 	}
 
@@ -40,6 +40,16 @@ func (b *messageBatch) bundlePushes() {
 		kept++
 	}
 	b.list = slices.Delete(b.list, kept, len(b.list))
+}
+
+// hasCorkedPush reports whether the pushes must reach the relay together. A socket holds only one batch, and a second one would uncork it.
+func (b *messageBatch) hasCorkedPush() bool {
+	for i := range b.list {
+		if b.list[i].env.IsCorked() {
+			return true
+		}
+	}
+	return false
 }
 
 func (m *outgoingMessage) canBundle(next *outgoingMessage) bool {

@@ -68,7 +68,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	case part.EffectLeft:
 		r.completeMemberRemoval(w.Now(), e.Name, part.EndReason(e.Event))
 	case part.EffectBroadcast:
-		r.broadcast(w, e.Event, e.Payload)
+		r.broadcast(w, e.Event, e.Payload, e.Class)
 	case part.EffectSkip:
 		r.stream.Skip(&r.local.Change)
 		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Skip(r.stream.Offset())))
@@ -199,11 +199,13 @@ func (r *Entity) cleanUpLeftMember(m *member) {
 	r.views.hasChanged = r.views.isSynced
 }
 
-func (r *Entity) broadcast(w *shard.Worker, event string, payload part.Payload) {
+func (r *Entity) broadcast(w *shard.Worker, event string, payload part.Payload, class part.Class) {
 	frame := protocol.AppendPush(nil, r.topic, r.stream.Offset()+1, event, entity.ToMsgpack(payload))
 	r.stream.Push(&r.local.Change, frame)
 	r.deps.Metrics.Broadcasts.Inc()
-	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Push(r.stream.Offset(), frame)))
+	push := r.relayMessageBuilderAfterFlush().Push(r.stream.Offset(), frame)
+	push.Class = class
+	r.sendToRelays(&push)
 	r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
 }
 

@@ -16,6 +16,7 @@ import (
 // pushWays lists every way to push that is not droppable: a verb, and the event that members get.
 var pushWays = []struct{ verb, event string }{
 	{verb: "Broadcast", event: string(swarm.NotePush)},
+	{verb: "BroadcastCorked", event: string(swarm.NotePush)},
 	{verb: "To", event: string(swarm.NotePush)},
 	{verb: "Send", event: string(swarm.NotePush)},
 	{verb: "Push", event: string(swarm.NotePush)},

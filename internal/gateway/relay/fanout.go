@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"iter"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -25,11 +26,29 @@ func (r *relayWorker) flushBatch() {
 
 	defer batch.reset()
 	r.relays.pushes.Add(uint64(len(batch.pushes) * len(rl.members)))
-	if writers := min(r.relays.cores, len(rl.members)/socketsPerWriter); writers > 1 {
-		batch.writeParallel(rl, writers)
-	} else {
-		batch.writeToMembers(rl.topic, rl.order)
+	members := rl.order
+	if !batch.isUrgent && !rl.isCorked.Load() {
+		members = batch.cork(r.relays.cores)
 	}
+
+	writers := countWriters(r.relays.cores, members)
+	if writers == 1 {
+		batch.writeToMembers(rl.topic, members)
+		return
+	}
+	writeParallel(members, writers, func(chunks iter.Seq[[]*subscriber]) {
+		local := *batch
+		// pushBatch.framesForMember writes to these buffers, so each goroutine needs its own.
+		local.filtered = nil
+		local.filteredMarks = nil
+		for chunk := range chunks {
+			local.writeToMembers(rl.topic, chunk)
+		}
+	})
+}
+
+func countWriters(cores int, members []*subscriber) int {
+	return max(min(cores, len(members)/socketsPerWriter), 1)
 }
 
 func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
@@ -44,23 +63,23 @@ func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
 
 // writeParallel spreads the writes over several cores, because nearly all the time goes to the kernel. It returns when all are done. So
 // each socket gets its pushes in order, and the members need no lock. It begins at a random position, so that nobody is always last.
-func (batch *pushBatch) writeParallel(rl *topicRelay, writers int) {
-	chunks := (len(rl.order) + socketsPerYield - 1) / socketsPerYield
+func writeParallel(members []*subscriber, writers int, write func(chunks iter.Seq[[]*subscriber])) {
+	chunks := (len(members) + socketsPerYield - 1) / socketsPerYield
 	first := sched.Rand().IntN(chunks)
 	var taken atomic.Int64
+	take := func(yield func([]*subscriber) bool) {
+		for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
+			from := (first + n) % chunks * socketsPerYield
+			if !yield(members[from:min(from+socketsPerYield, len(members))]) {
+				return
+			}
+			runtime.Gosched() // all cores are busy writing, and the first members' calls are already arriving
+		}
+	}
+
 	var all sched.WaitGroup
 	for range writers {
-		all.Go(func() {
-			local := *batch
-			// pushBatch.framesForMember writes to these buffers, so each goroutine needs its own.
-			local.filtered = nil
-			local.filteredMarks = nil
-			for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
-				from := (first + n) % chunks * socketsPerYield
-				local.writeToMembers(rl.topic, rl.order[from:min(from+socketsPerYield, len(rl.order))])
-				runtime.Gosched() // all cores are busy writing, and the first members' calls are already arriving
-			}
-		})
+		all.Go(func() { write(take) })
 	}
 	all.Wait()
 }

@@ -56,9 +56,12 @@ type socket struct {
 	writes int
 	marks  []envelope.Mark
 	away   *protocol.Code
+
+	corked atomic.Pointer[[]byte]
 }
 
 func (s *socket) Push(frames []byte, marks []envelope.Mark) {
+	s.Uncork()
 	if s.pause != nil {
 		s.paused.Store(true)
 		<-s.pause
@@ -68,6 +71,14 @@ func (s *socket) Push(frames []byte, marks []envelope.Mark) {
 	s.writes++
 	s.got = append(s.got, offsets(s.t, frames)...)
 	s.marks = append(s.marks, marks...)
+}
+
+func (s *socket) Cork(_ time.Time, frames *[]byte) bool { return s.corked.CompareAndSwap(nil, frames) }
+
+func (s *socket) Uncork() {
+	if frames := s.corked.Swap(nil); frames != nil {
+		s.Push(*frames, nil)
+	}
 }
 
 func (s *socket) Goaway(code protocol.Code, _ string, _ int64) {

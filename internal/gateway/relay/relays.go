@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
@@ -34,8 +35,10 @@ type Router interface {
 }
 
 // Sink is a member's connection. Push sends frames; those in marks may be dropped or replaced when the client does not read. Push must not
-// block, and must not retain frames or marks.
+// block, and must not retain frames or marks. For Cork and Uncork see gateway.CorkedConn.
 type Sink interface {
+	Cork(now time.Time, frames *[]byte) bool
+	Uncork()
 	Push(frames []byte, marks []envelope.Mark)
 	Goaway(code protocol.Code, reason string, retryMS int64)
 }

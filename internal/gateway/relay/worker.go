@@ -3,6 +3,7 @@ package relay
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/base/knob"
@@ -41,6 +42,7 @@ type topicRelay struct {
 	term            uint64          // the term of the room's newest owner. Messages of an older owner are ignored
 	received        stream.Ranges   // the numbers of the targeted pushes, see stream.Receipt
 	unrepaired      map[string]bool // the members whose last repair has failed
+	isCorked        atomic.Bool     // sockets may hold a batch. That limits a topic to one copy and one timer
 	resendRequest   resend.Timer
 	members         map[string]*subscriber // by player
 	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.
@@ -98,7 +100,8 @@ const (
 	maxCoalesceWaits = 4                     // so a push waits for less time than a second write would take
 )
 
-// awaitEndOfBurst appends further items to batch, for as long as pushes to large rooms keep coming.
+// awaitEndOfBurst appends further items to batch, for as long as pushes to large rooms keep coming. Corked pushes do not wait here,
+// because they must reach the sockets before the players' own pushes do.
 func (r *relayWorker) awaitEndOfBurst(box *actor.Mailbox[relayItem], batch []relayItem) []relayItem {
 	newest := batch
 	for waits := 0; waits < maxCoalesceWaits && r.hasLargeBroadcast(newest); waits++ {
@@ -115,7 +118,7 @@ func (r *relayWorker) hasLargeBroadcast(items []relayItem) bool {
 		if e.Kind != envelope.Push || e.Receivers() != "" {
 			continue
 		}
-		if rl := r.topics[e.Topic]; rl != nil && len(rl.members) >= largeRoomMembers {
+		if rl := r.topics[e.Topic]; rl != nil && len(rl.members) >= largeRoomMembers && !areAllCorked(e) {
 			return true
 		}
 	}
@@ -418,6 +421,7 @@ func (r *relayWorker) deliverPush(rl *topicRelay, e *envelope.Envelope) {
 	}
 
 	batch.relay = rl
+	batch.isUrgent = batch.isUrgent || !e.IsCorked()
 	batch.pushes = append(batch.pushes, p)
 	batch.bytes = append(batch.bytes, e.Payload...)
 	if maxBatchBytes.IsExceeded(len(batch.bytes)) {
@@ -428,6 +432,7 @@ func (r *relayWorker) deliverPush(rl *topicRelay, e *envelope.Envelope) {
 // pushBatch collects the pushes that go to each socket in one write.
 type pushBatch struct {
 	relay         *topicRelay // nil: the batch is empty
+	isUrgent      bool        // one of the pushes is not corked
 	bytes         []byte
 	pushes        []batchedPush
 	firstOffset   uint64 // the offset of the first numbered push; 0: there is none
@@ -458,10 +463,14 @@ func (batch *pushBatch) reset() {
 		filtered: batch.filtered[:0], filteredMarks: batch.filteredMarks[:0]}
 }
 
+func (batch *pushBatch) isWhollyFor(sub *subscriber) bool {
+	isNewToMember := batch.firstOffset == 0 || sub.hasUpTo < batch.firstOffset
+	return isNewToMember && !sub.isExcepted && sub.batchStart == 0
+}
+
 // framesForMember returns the pushes that are for a member, and that it does not have yet.
 func (batch *pushBatch) framesForMember(topic string, sub *subscriber) ([]byte, []envelope.Mark) {
-	isNewToMember := batch.firstOffset == 0 || sub.hasUpTo < batch.firstOffset
-	if isNewToMember && !sub.isExcepted && sub.batchStart == 0 {
+	if batch.isWhollyFor(sub) {
 		return batch.bytes, batch.marks
 	}
 

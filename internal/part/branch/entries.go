@@ -36,6 +36,8 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		s.Push = &push{Event: e.Event, Payload: e.Payload}
 		if e.Kind == part.EffectAnnounce {
 			s.Push.Options = &pushOptions{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
+		} else {
+			s.Push.Class = e.Class
 		}
 	case e.Kind == part.EffectStanding:
 		s.IsStanding = true
@@ -231,7 +233,7 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 			c.Outcome().Effects = append(c.Outcome().Effects, part.Effect{Kind: part.EffectAnnounce, Event: s.Push.Event, Payload: s.Push.Payload,
 				Address: part.Address{Player: to.Player}, Group: to.Group, Name: to.Except, Class: to.Class, Key: to.Key})
 		case s.Push != nil: // the push may be late, so the game updates it as for a reconnecting member
-			c.Broadcast(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload))
+			c.PushToStream(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload), s.Push.Class)
 		case s.IsStanding: // only this branch knows when its round opened, on its players' clock
 			c.PublishStanding(r.Standing(c), s.IsQuiet)
 		case s.Shorten != nil:

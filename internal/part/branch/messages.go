@@ -45,6 +45,7 @@ type push struct {
 	Event   string
 	Payload []byte
 	Options *pushOptions `msgpack:"outside,omitempty"` // nil: the push is part of the room's ordered stream
+	Class   part.Class   `msgpack:",omitempty"`        // applies only to a push in that stream
 }
 
 // pushOptions has the receivers and delivery options of a push that is not part of the room's ordered stream.

@@ -16,7 +16,7 @@ var formats []byte
 func TestFormats_AreStable(t *testing.T) {
 	b := []byte("b")
 	for _, got := range []part.Payload{
-		encode(&logEntry{1, 2, b, []step{{&push{"e", b, &pushOptions{"p", "g", "x", 1, "k"}}, true, b,
+		encode(&logEntry{1, 2, b, []step{{&push{"e", b, &pushOptions{"p", "g", "x", 1, "k"}, 0}, true, b,
 			&sumRequest{3, "r", true, 0, []string{"i"}, 0, nil},
 			&islandCall{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}, nil, nil, false}}, true, false, nil, 0}),
 		encode(&report{Members: 1, Answer: &islandReply{2, protocol.CodeOK, b}, Message: &forwardedMessage{part.Address{}, "e", b, true, 3},

@@ -98,6 +98,7 @@ const Absence = 48 * time.Hour
 // Verbs are what players do during a match.
 var Verbs = slices.Concat(commonVerbs(InRoom), commonVerbs(InPlayer), []Verb{
 	{Name: "Broadcast", Place: InRoom, run: func(t *turn) { t.broadcast(t.in.Players) }},
+	{Name: "BroadcastCorked", Place: InRoom, run: (*turn).broadcastCorked},
 	{Name: "Droppable", Place: InRoom, run: func(t *turn) { t.broadcast(nil, game.Droppable()) }},
 	{Name: "Except", Place: InRoom, run: (*turn).broadcastToOthers},
 	{Name: "Latest", Place: InRoom, run: (*turn).broadcastLatest},
@@ -257,6 +258,13 @@ func (t *turn) broadcast(receivers []string, options ...game.Option) {
 	t.receivers = receivers
 	for note := range t.notes {
 		t.room.Broadcast(NotePush, note, options...)
+	}
+}
+
+func (t *turn) broadcastCorked() {
+	t.receivers = t.in.Players
+	for note := range t.notes {
+		t.room.BroadcastCorked(NotePush, note)
 	}
 }
 
