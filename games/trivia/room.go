@@ -105,9 +105,15 @@ func (r room) tallyRoundName(suffix string) string { return roundName(r.Run, suf
 
 func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(r.Asked.Q)) }
 
-// enterPhase begins a phase, and notifies the player parts and the pages. Decisions about a prize are durable: the parts cannot undo them,
-// so after a power cut the room must not decide again.
+// enterPhase begins a phase, and notifies the player parts and the pages.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
+	r.publishPhase(c, p)
+	r.broadcastStage(c)
+}
+
+// publishPhase begins a phase, and notifies the player parts. Decisions about a prize are durable: the parts cannot undo them, so after a
+// power cut the room must not decide again.
+func (r *room) publishPhase(c *game.RoomContext, p phase) {
 	isQuiet := r.isQuietChange(c, p)
 	r.Phase = p
 	if p >= judging && r.JudgedAt.IsZero() {
@@ -129,7 +135,6 @@ func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	} else {
 		c.PublishStanding()
 	}
-	r.broadcastStage(c)
 	r.updateExpiry(c)
 }
 
@@ -195,8 +200,7 @@ func (r *room) voidWithoutCount(c *game.RoomContext) {
 		r.Result.Alive = int64(c.MemberCount())
 	}
 	r.Result = result{Q: r.Q, Counts: make([]int64, len(r.Asked.Choices)), Alive: r.Result.Alive, Uncounted: r.Result.Uncounted}
-	r.broadcastResult(c)
-	r.enterPhase(c, showing)
+	r.announceResult(c)
 }
 
 func (r *room) pollTally(c *game.RoomContext) {
@@ -252,8 +256,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 		r.Result.Alive += t.Slots[right]
 	}
 
-	r.broadcastResult(c)
-	r.enterPhase(c, showing)
+	r.announceResult(c)
 }
 
 // countedIslands returns the clusters whose players were included in the last tally, or nil unless the show has islands.
@@ -281,8 +284,7 @@ func (r *room) handleScores(c *game.RoomContext, seq int, t game.QueryResult) {
 	r.Result.Alive = int64(t.Ranking.Len())
 	r.Result.Uncounted = max(r.Result.Uncounted, t.Uncounted.Players)
 	r.Islands = t.Uncounted.Islands
-	r.broadcastResult(c)
-	r.enterPhase(c, showing)
+	r.announceResult(c)
 	if r.IsNextDue {
 		r.goOnWhenClockRuns(c)
 	}
@@ -298,8 +300,8 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 	r.Top = firstN(10, b.rankedEntries())
 }
 
-// broadcastResult pushes the result of the question asked last.
-func (r *room) broadcastResult(c *game.RoomContext) {
+// announceResult pushes the result of the question asked last, and lets the player parts push their verdicts.
+func (r *room) announceResult(c *game.RoomContext) {
 	r.endOverdue(c)
 	r.Phase = showing
 	r.Results++
@@ -310,8 +312,14 @@ func (r *room) broadcastResult(c *game.RoomContext) {
 	}
 	r.ShownKeys = slices.Clone(r.Keys)
 	r.Result.At = r.pushTimestamp(c)
-	c.Broadcast(resultPush, r.lastQuestionResult())
+	if r.HasPages { // each member gets "me". Without pages, those who only watch would wait in vain
+		c.BroadcastCorked(resultPush, r.lastQuestionResult())
+		c.BroadcastCorked(stagePush, r.buildStage(c))
+	} else {
+		c.Broadcast(resultPush, r.lastQuestionResult())
+	}
 	r.scheduleNextQuestion(c)
+	r.publishPhase(c, showing)
 }
 
 func (r *room) scheduleNextQuestion(c *game.RoomContext) {

@@ -75,6 +75,7 @@ type conn struct {
 	frames        []byte
 	welcome       []byte
 	welcomed      bool
+	writes        int
 	closed        atomic.Bool
 }
 
@@ -111,6 +112,7 @@ func (k *conn) write(to *[]byte, b []byte) {
 	if !k.closed.Load() {
 		k.w.record(k.node.id.Name, k.player, b)
 		k.w.clientWrites++
+		k.writes++
 		*to = append(*to, b...)
 	}
 }

@@ -6,7 +6,10 @@ import (
 
 	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/base/sched"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/protocol"
 )
 
 // countedKind makes player parts that count how often the room has made them run a hook.
@@ -31,6 +34,7 @@ func (p countedPart) StandingReceived(c *part.Context) {
 
 func (p countedPart) DerivePushes(c *part.Context, since *part.SharedValue) {
 	p.hooks["pushes"]++
+	sched.Work() // otherwise all verdicts would be ready in no time
 	p.Player.DerivePushes(c, since)
 }
 
@@ -101,5 +105,60 @@ func TestSimQuestion_PassesOverPlayers(t *testing.T) {
 		if s.hooks["pushes"] < players {
 			s.w.fail("%d players have derived a verdict, want %d", s.hooks["pushes"], players)
 		}
+	})
+}
+
+// takeWrites returns the mean number of writes to a phone since the last call.
+func (s *hostedShow) takeWrites() float64 {
+	writes := 0
+	for _, p := range s.phones {
+		writes += p.conn.writes
+		p.conn.writes = 0
+	}
+	return float64(writes) / float64(len(s.phones))
+}
+
+// The first verdicts may overtake the result, and then need a write of their own.
+func TestSimQuestion_WritesToPhone(t *testing.T) {
+	forHostedShows(t, 300, func(s *hostedShow) {
+		s.takeWrites()
+		s.ask("next", 2)
+		asking := s.takeWrites()
+		s.w.messageCost = 500 * time.Microsecond
+		s.awaitResult()
+		s.w.messageCost = 0
+		result := s.takeWrites()
+		t.Logf("question and reply: %.2f, result: %.2f", asking, result)
+		if asking > 3 || result < 1 || result > 1.25 {
+			s.w.fail("a phone gets %.2f writes until its reply, and %.2f for the result, want at most 3 and 1.25", asking, result)
+		}
+	})
+}
+
+func TestSimQuestion_ResultWaitsOnlyForVerdict(t *testing.T) {
+	forHostedShows(t, 30, func(s *hostedShow) {
+		var arrivals []time.Duration
+		for _, p := range s.phones {
+			p.onPush = func(push protocol.Push) {
+				if string(push.Event) == "result" {
+					arrivals = append(arrivals, s.w.now())
+				}
+			}
+		}
+		expect := func(limit time.Duration) {
+			arrivals = nil
+			s.awaitResult()
+			if len(arrivals) != len(s.phones) || arrivals[len(arrivals)-1]-arrivals[0] > limit {
+				s.w.fail("the results have arrived at %v, want %d within %v", arrivals, len(s.phones), limit)
+			}
+		}
+
+		s.ask("next", 2)
+		expect(100 * time.Millisecond)
+
+		s.ask("next", 3)
+		s.w.drops = func(e *envelope.Envelope) bool { return e.Flags.Has(envelope.FlagOwnPushes) } // all verdicts from other nodes
+		expect(300 * time.Millisecond)
+		s.w.drops = nil
 	})
 }
