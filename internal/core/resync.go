@@ -26,9 +26,13 @@ type resyncQueue struct {
 
 // resync describes which messages may have been lost.
 type resync struct {
-	relinked   []string           // the nodes whose links were replaced
-	partitions shard.PartitionSet // the partitions whose owners have to check this node's sockets
+	relinked     []string           // the nodes whose links were replaced
+	partitions   shard.PartitionSet // the partitions whose owners have to check this node's sockets
+	hasNewOwners bool               // partitions have moved, and their owners have had claimTime
 }
+
+// claimTime is how long new owners get to ask about their players' sockets. Checking them all at once would double a failover's messages.
+const claimTime = 10 * time.Second
 
 func (q *resyncQueue) add(r resync) {
 	q.mu.Lock()
@@ -39,6 +43,7 @@ func (q *resyncQueue) add(r resync) {
 		}
 	}
 	q.pending.partitions.AddAll(&r.partitions)
+	q.pending.hasNewOwners = q.pending.hasNewOwners || r.hasNewOwners
 	wait.TrySignal(q.wake)
 }
 
@@ -97,6 +102,9 @@ func (c *Core) resyncLoop(ctx context.Context) {
 		c.Gateway.Sweep(time.Now())
 		if !r.partitions.Empty() {
 			c.Gateway.CheckSockets(r.partitions)
+		}
+		if r.hasNewOwners {
+			c.Gateway.CheckUnclaimedSockets()
 		}
 		for _, name := range r.relinked {
 			c.resumeStreams(name)

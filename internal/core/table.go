@@ -45,6 +45,7 @@ func (c *Core) Install(t *shard.Table) {
 		c.releaseLostPartitions(t, change.Lost, nodesChanged || hasDiverged)
 		c.activateGainedPartitions(t, change, nodesChanged)
 		c.ownersTable.Store(t)
+		c.claims.Set(time.Now().Add(claimTime))
 	}
 
 	if hasDiverged {
@@ -201,6 +202,11 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 
 	c.installing.Lock()
 	defer c.installing.Unlock()
+	if c.claims.IsDue(now) {
+		c.claims.Stop()
+		c.resyncs.add(resync{hasNewOwners: true})
+	}
+
 	switch t := c.Router.Table(); {
 	case c.Partitions.StoreFailure() != nil || c.StoreWriter.IsWriteOverdue():
 		c.setDegraded(true)

@@ -29,6 +29,19 @@ func (g *Gateway) CheckSockets(partitions shard.PartitionSet) {
 	}
 }
 
+// CheckUnclaimedSockets is CheckSockets for the sockets that their player's new owner has not asked about. Example: the old owner has
+// replicated a second login or a ban, and died before it sent GOAWAY. The new owner does not know that the socket exists.
+func (g *Gateway) CheckUnclaimedSockets() {
+	table := g.router.Table()
+	for sock := range g.allSockets {
+		sock.mu.Lock()
+		if sock.isWelcomed() && sock.check == nil && sock.knownTo != table.PartitionTerm[sock.partition] {
+			g.startCheck(sock)
+		}
+		sock.mu.Unlock()
+	}
+}
+
 // isWelcomed reports whether the socket has got WELCOME, and is still open. The caller holds its mutex, as for the functions below.
 func (sock *socket) isWelcomed() bool { return sock.own.isStarted && !sock.hasEnded }
 
@@ -62,5 +75,6 @@ func (g *Gateway) reportStreamOffsetToOwner(sock *socket) {
 func (g *Gateway) sendSeen(sock *socket, flags envelope.Flags) error {
 	e := envelope.NewSeen(sock.key, sock.id, sock.own.offset, sock.conn.Age())
 	e.Flags = flags
+	sock.knownTo = g.router.Table().PartitionTerm[sock.partition]
 	return g.router.RouteToPartition(&e, sock.partition)
 }

@@ -85,6 +85,7 @@ type socket struct {
 	isInPlay        bool          // the client must detect within seconds that this node has stopped responding
 	hello           *pendingHello // nil once HELLO has been answered
 	check           *socketCheck  // nil unless one awaits its reply
+	knownTo         uint64        // the term of the last owner that was sent a Hello or Seen of this socket
 	urgentReads     limit.Bucket
 	calls           openCalls
 	route           route  // by which hello and calls were sent
@@ -251,6 +252,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		first := sock.hello != nil
 		if first {
 			sock.hello = nil
+			sock.knownTo = sock.route.term
 			sock.calls.resetAges(time.Now())
 			sock.own.setStartOffsetOnce(e.Offset)
 		}

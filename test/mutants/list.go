@@ -66,6 +66,15 @@ var mutants = []mutant{
 		tests:   "TestBloomFilter",
 	},
 	{
+		name:    "replaced-socket-stays-open",
+		promise: "reach a connected member",
+		file:    "internal/core/resync.go",
+		old:     "c.Gateway.CheckUnclaimedSockets()",
+		new:     "",
+		folder:  "test/sim",
+		tests:   "TestSimSocketCheck_FindsReplacedSocket",
+	},
+	{
 		name:    "retry-runs-again",
 		promise: "executed exactly once",
 		file:    "internal/player/calls.go",

@@ -243,3 +243,22 @@ func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
 		})
 	}
 }
+
+// The owner replicates a second login, and dies before its GOAWAY reaches the first socket, whose client only listens.
+func TestSimSocketCheck_FindsReplacedSocket(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(3, 0, true, "memory")
+		gateway := w.slots[1]
+		name := w.nameOwnedBy("ann", w.slots[0])
+		w.drops = func(e *envelope.Envelope) bool { return e.Flags.Has(envelope.FlagClose) }
+		for range 2 {
+			gateway.core.Gateway.Hello(w.newConn(name, gateway), protocol.Hello{})
+			w.run(12*time.Second, nil)
+		}
+		w.do("kill 1")
+		w.drops = nil
+		w.run(time.Second, nil)
+		w.checkSockets()
+		w.endFaults()
+	})
+}
