@@ -169,7 +169,7 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	undo = append(undo, n.listener.Close)
-	if n.storage, err = openStorage(&cfg, n.memory.Budget(), n.log); err != nil {
+	if n.storage, err = openStorage(&cfg, n.memory.Capacity(), n.log); err != nil {
 		return nil, err
 	}
 

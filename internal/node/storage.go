@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
-	"gamed/internal/base/budget"
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/config"
@@ -25,7 +25,7 @@ type storage struct {
 }
 
 // openStorage opens the data directory and the store that the configuration names. It does not wait for a database.
-func openStorage(cfg *config.Config, memory *budget.Budget, log *slog.Logger) (s storage, err error) {
+func openStorage(cfg *config.Config, memoryBytes uint64, log *slog.Logger) (s storage, err error) {
 	if cfg.DataDir != "" {
 		if s.raftLog, err = files.OpenLog(cfg.DataDir, false); err != nil {
 			return s, err
@@ -36,7 +36,7 @@ func openStorage(cfg *config.Config, memory *budget.Budget, log *slog.Logger) (s
 	case store.IsDatabase(cfg.Store):
 		err = s.openDatabase(cfg.Store)
 	case s.raftLog != nil:
-		err = s.openFiles(cfg.DataDir, memory, log)
+		err = s.openFiles(cfg.DataDir, memoryBytes, log)
 	}
 
 	if err != nil {
@@ -54,13 +54,13 @@ func (s *storage) openDatabase(url string) error {
 	return err
 }
 
-// cacheShare is the fraction of the node's memory that the file store's cache may use: a 16th.
+// cacheShare is the fraction of the node's memory limit, or else of the machine's memory, that the file store's cache may use: a 16th.
 const cacheShare = 16
 
 // openFiles opens the file store. It rejects a directory that has entities but neither a Raft log nor a finished import: the node would
 // count as new, and would erase those entities when it joins a cluster.
-func (s *storage) openFiles(dir string, memory *budget.Budget, log *slog.Logger) error {
-	opt := files.Options{Log: log, CacheBytes: memory.Share(cacheShare), MustExist: len(s.raftLog.Read()) > 0}
+func (s *storage) openFiles(dir string, memoryBytes uint64, log *slog.Logger) error {
+	opt := files.Options{Log: log, CacheBytes: int(min(memoryBytes/cacheShare, math.MaxInt32)), MustExist: len(s.raftLog.Read()) > 0}
 	if table, _, err := consensus.ReadLog(s.raftLog.Read()); opt.MustExist && err == nil { // the cluster reports a damaged log
 		opt.HasPeers = len(table.Members) > 1
 		opt.MayLose = table.WantCopies >= 2
