@@ -57,6 +57,7 @@ func (h host) Undo() {
 	h.room.members.undoChanges()
 	h.room.entries.Undo()
 	h.room.undoPendingInputs()
+	h.room.standing.mayBeQuiet = false // the standing that has set it may be among the undone effects
 }
 
 // Execute implements entity.Host.

@@ -78,9 +78,10 @@ func Set(pt *entity.Part, standing *entity.Standing) bool {
 }
 
 // setQuietly gives pt a quiet standing that it [IsMissing]. It returns false unless pt has exactly the previous one. A part that has missed
-// a standing, or has one that a power cut has undone, must run its hooks.
+// a standing, or has one that a power cut has undone, must run its hooks. So must a settled one, because they decide whether it stays so.
 func setQuietly(pt *entity.Part, standing *entity.Standing) bool {
-	if standing.QuietAfter == 0 || pt.Standing == nil || pt.Standing.Number != standing.QuietAfter {
+	hasPrevious := pt.Standing != nil && pt.Standing.Number == standing.QuietAfter
+	if standing.QuietAfter == 0 || !hasPrevious || pt.IsSettled {
 		return false
 	}
 	pt.SkipsPushes = !OwesPushes(pt)
