@@ -324,7 +324,10 @@ func (p *partition) retryOrUpdateFollowers(now time.Time) {
 // one that has missed a message asks for a new stream. Restarting the stream at once would discard the confirmations in flight, and add
 // load to a node that is overloaded already.
 func (p *partition) handleSilence(f *follower, now time.Time) {
-	f.retries = min(f.retries+1, maxRetries)
+	// A lost listing takes two timeouts, one before its probe and one after. It must double the backoff only once.
+	if isFirstProbeOfListing := f.page == pageSent && f.sent == f.sentBeforePage; !isFirstProbeOfListing {
+		f.retries = min(f.retries+1, maxRetries)
+	}
 	if isListingLost := f.page == pageSent && f.acked > f.sentBeforePage; isListingLost {
 		p.restartReplicationStream(f)
 		return

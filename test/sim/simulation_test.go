@@ -508,10 +508,12 @@ func TestSimRoom_WaitsForLease(t *testing.T) {
 
 // Half of all replies to a draining node are lost for 2 s, and its link to node 1 breaks. The drain must still finish soon.
 func TestSimDrain_LosesReplies(t *testing.T) {
-	seeds(t, 3, 100, func(w *world) {
-		w.play("nodes 3\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
-		if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {
-			w.fail("the drain has not finished after 7 s")
-		}
-	})
+	for _, kind := range kinds {
+		seeds(t, 1, 100, func(w *world) {
+			w.play("nodes 3 available " + kind + "\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
+			if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {
+				w.fail("the drain has not finished after 7 s")
+			}
+		})
+	}
 }
