@@ -33,6 +33,7 @@ type liveShow struct {
 	players   []*contestant
 	questions [showQuestions + 1]askedQuestion // by number
 	outages   time.Duration                    // an upper bound for the injected faults so far
+	outageEnd time.Duration                    // when the clock stops waiting for those whom the last fault has disconnected
 	isOver    bool
 }
 
@@ -108,7 +109,7 @@ func (s *liveShow) playRun(hasRulings bool, faults int) {
 	w.callAll("join", nil, s.phones()...)
 	w.run(time.Second+s.probeTime(), nil) // a power cut may undo the last second, and a show that had not begun
 	clear(s.questions[:])
-	s.outages = 0
+	s.outages = max(s.outageEnd-w.now(), 0) // a cheater who stays away stretches the last run's outage into this one
 	for _, c := range s.players {
 		c.beginRecord()
 	}
@@ -199,6 +200,7 @@ func (s *liveShow) injectFault(mayCutPower bool) {
 	w.do("mend")
 	w.settle()
 	s.record.Faults.To = time.Now()
+	s.outageEnd = w.now() + timing.ReturnTimeout
 }
 
 // probeTime bounds one probe: the room's commit, a flush of the stores, and a round trip to a node.
