@@ -110,8 +110,22 @@ var lazySections = []string{state.RefsSection, state.RoundsSection, state.LastSt
 func differingSections(a, b state.Sections) []string {
 	names := slices.Concat(slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b)))
 	return slices.DeleteFunc(names, func(name string) bool {
+		if strings.HasPrefix(name, state.MemberPrefix) && (hasLostSocket(a[name], b[name]) || hasLostSocket(b[name], a[name])) {
+			return true
+		}
 		return bytes.Equal(a[name], b[name]) || slices.Contains(lazySections, name) || strings.HasPrefix(name, state.TallyPrefix)
 	})
+}
+
+// hasLostSocket reports whether a member's record has changed only by losing its socket. Each owner derives that from the table, so a room
+// does not rewrite its members when a gateway dies. But a whole state has it.
+func hasLostSocket(before, after []byte) bool {
+	c := protocol.NewCursor(before)
+	c.Text() // the session
+	c.Uint() // the gateway
+	head := before[:len(before)-len(c.Rest())]
+	_, hasSocket := c.Uint()
+	return hasSocket && bytes.Equal(after, slices.Concat(head, protocol.AppendUint(nil, 0), c.Rest()))
 }
 
 // storesOf yields the stores that must have an entity, with their names.
