@@ -24,10 +24,12 @@ func (w *world) stuckKinds() (kinds []pending.Kind) {
 // A database that stays down stands in for a cause that nobody has foreseen.
 func TestSimPendingWork_IsReportedWhileStuck(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
+		isOutageDue := false
 		w.games = append(sleeperGames(true), game.Game{Name: "gift", Player: game.PlayerOf(
 			game.On("give", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
 				c.Deliver(game.Address{Player: "bob", Topic: "gift:"}, "take", game.None{})
 				c.Durable()
+				w.database.SetDown(isOutageDue) // a node that had noticed it earlier would reject the call
 				return game.None{}, nil
 			}),
 			game.OnDeliver("take", func(*game.None, *game.PlayerContext, game.None) error { return nil }))})
@@ -40,7 +42,7 @@ func TestSimPendingWork_IsReportedWhileStuck(t *testing.T) {
 		w.callAll("give", nil, ann)
 		w.run(65*time.Second, nil)
 
-		w.database.SetDown(true)
+		isOutageDue = true
 		ann.call("give", nil, func(protocol.Code, part.Payload) {})
 		want := []pending.Kind{pending.HeldMessage, pending.Delivery, pending.Timer, pending.UnsavedChange}
 		if !w.run(2*time.Minute, func() bool { return slices.Equal(w.stuckKinds(), want) }) {
