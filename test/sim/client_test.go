@@ -104,7 +104,7 @@ func (k *conn) Welcome(b []byte)                 { k.write(&k.welcome, b) }
 
 func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
 	if !k.closed.Swap(true) {
-		k.w.logFor(k.player, "GOAWAY %s: %s", code, reason)
+		k.w.logFor(k.player, "socket %d gets GOAWAY %s: %s", k.id, code, reason)
 	}
 }
 

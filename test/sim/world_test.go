@@ -359,8 +359,8 @@ func (n *node) receive(from shard.NodeID, encoded []byte) {
 
 func (w *world) logEnvelope(route string, e *envelope.Envelope) {
 	if *follow != "" && slices.Contains([]string{e.Key, e.From, envelope.PlayerPrefix + e.From, envelope.RoomKey(e.Topic)}, *follow) {
-		w.logf("  %s: %v %s from %q %s ref %d offset %d flags %x term %d",
-			route, e.Kind, e.Key, e.From, e.Event, e.Ref, e.Offset, e.Flags, e.Term)
+		w.logf("  %s: %v %s from %q %s conn %d ref %d offset %d flags %x term %d",
+			route, e.Kind, e.Key, e.From, e.Event, e.Conn, e.Ref, e.Offset, e.Flags, e.Term)
 	}
 }
 
