@@ -33,7 +33,8 @@ type phone struct {
 	retries  int // number of reconnects and retried calls
 
 	sessions     uint64
-	missedOwnAt  int64 // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
+	missedOwnAt  int64         // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
+	lostFramesAt time.Duration // when a socket last closed with frames on their way to the phone
 	sockets      int
 	hasLeft      bool
 	ignoresInput bool
@@ -82,6 +83,9 @@ func (p *phone) send(frames []byte) {
 func (p *phone) disconnect(pause time.Duration) {
 	if p.conn != nil {
 		p.conn.hangUp()
+		if len(p.down) > 0 {
+			p.lostFramesAt = p.w.now()
+		}
 		p.conn, p.up, p.down = nil, nil, nil
 		p.retryAt = p.w.now() + pause
 		p.retries++

@@ -245,12 +245,17 @@ func (c *contestant) seeQuestion(question *shown) {
 	press.took = min(w.randomDuration(questionTime*3/2), left) // a third press in the last moment
 	if c.isLiar {
 		press.took = questionTime + w.randomDuration(2*gracePeriod+4*c.show.probeTime())
-	} else if left < questionTime-c.show.probeTime() {
+	} else if left < questionTime-c.show.probeTime()-c.timeOnLostSocket(asked) {
 		w.fail("%s gets question %d with only %v left", c.name, question.Q, left)
 	}
 	press.at = w.now() + press.took
 	c.record.Turns[question.Q-1] = check.Turn{Choices: []int64{int64(c.choice)}, Planned: press.took, Offered: left, IsPressed: true}
 	w.logf("%s sees question %d with %v left, and presses after %v", c.name, question.Q, left, press.took)
+}
+
+// timeOnLostSocket returns how long a question was on its way when its socket closed. The servers were healthy then, so the clock has run.
+func (c *contestant) timeOnLostSocket(asked *askedQuestion) time.Duration {
+	return min(max(c.lostFramesAt-asked.openedAt, 0), c.latency)
 }
 
 func (c *contestant) pressIfDue() {
