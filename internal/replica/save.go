@@ -154,6 +154,14 @@ func (ps *Partitions) wakeStoreWriter(partitionID uint16, u urgency) {
 	}
 }
 
+// postpone asks for a batch with the records that the last one has left out, once there is memory for their states. The last batch must be
+// complete: while it is sealed, the store writer would use up the request without beginning another one.
+func (s *storeQueues) postpone(partitionID uint16) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.postponed.Add(partitionID)
+}
+
 // resetWriteProgress is called when the positions (sequence numbers) of changes start anew: for a new owner, and in a new replication
 // stream. A file store still gets the buffered changes. A database does not, because a new owner rewrites every state that it does not know
 // to be persisted.
@@ -293,11 +301,7 @@ func (p *partition) prepareOrRequestUnsavedChanges(r *Record) bool {
 	case r.phase != running:
 		p.setUnsavedToWholeState(r, r.wholeState())
 		return true
-	case u.kind == needsWhole && !p.parent.mayAskForWholeState():
-		queues.mu.Lock()
-		queues.postponed.Add(p.number)
-		queues.mu.Unlock()
-	case u.kind == needsWhole:
+	case u.kind == needsWhole && p.parent.mayAskForWholeState():
 		u.kind = askedWhole
 		queues.askedWhole.Add(1)
 		p.requestStateFromWorker(r, func(all *state.Change) {
@@ -488,6 +492,8 @@ func (p *partition) completeStoreWriteBatch() {
 
 	if s.urgency != never {
 		p.parent.wakeStoreWriter(p.number, s.urgency)
+	} else if len(s.dirty) > 0 {
+		p.parent.storeQueues.postpone(p.number)
 	}
 	if hasTerm := p.parent.opt.Store == store.InFiles || s.serial != 0; hasTerm && b.drops == p.reads.drops {
 		p.unblockReads()
