@@ -66,7 +66,7 @@ func TestFrames_SplitAcrossReads(t *testing.T) {
 		p := dial(t, s)
 		go func() {
 			for b := all; len(b) > 0; {
-				n := min(1+r.IntN(1+int(seed)*int(seed)*int(seed)*10), len(b))
+				n := min(1+r.IntN([]int{1, 10, 80, 270, 640, 2160}[seed%6]), len(b))
 				if _, err := p.Write(b[:n]); err != nil {
 					return
 				}
