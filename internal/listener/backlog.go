@@ -140,7 +140,7 @@ func (q *sendBacklog) removeEntry(entry *queueEntry) (bytesUnderDeadline int) {
 		delete(q.latest, entry.id)
 	case part.ClassDroppable:
 		q.droppable--
-	case part.ClassKept:
+	case part.ClassKept, part.ClassCorked:
 	}
 
 	prev := entry.prev

@@ -325,7 +325,7 @@ func (q *sendBacklog) checkCounters(t testing.TB) {
 				if q.latest[p.id] != p {
 					t.Fatalf("queued entry %v is not in the latest index", p.id)
 				}
-			case part.ClassKept:
+			case part.ClassKept, part.ClassCorked:
 			}
 			if p.prev != prev || p.queue != l {
 				t.Fatal("a queue entry has a wrong prev or queue pointer")
