@@ -144,7 +144,7 @@ var mutants = []mutant{
 		old:     "o.flushUpTo = store.Version{}",
 		new:     "",
 		folder:  "test/sim",
-		tests:   "TestSimFault_DelaysOnlyDependents/down",
+		tests:   "TestSimFault_EachVerbMeetsStoreOutage",
 	},
 	{
 		name:    "send-queue-is-unbounded",

@@ -47,6 +47,31 @@ func TestSimFault_DelaysOnlyDependents(t *testing.T) {
 	}
 }
 
+// A node learns that its store is down from the first write that fails, and then stops waiting for it. So each verb gets a turn to be the
+// first.
+func TestSimFault_EachVerbMeetsStoreOutage(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.idleTimeout = 10 * time.Minute
+		m := w.newDrill("database").seatMatch(byName, w.slots...)
+		for _, verb := range swarm.Verbs {
+			if verb.Name == "Watch" || slices.Contains(verbsThatNeedStore, verb.Name) {
+				continue
+			}
+			w.run(2*time.Second+w.randomDuration(time.Second), nil)
+			w.database.SetDown(true)
+			m.callVerb(m.members[0], verb)
+			m.runScript(func() {
+				m.sleep(time.Second + step)
+				w.checkCallAges(time.Second)
+				m.awaitEffects(longestVerb)
+			})
+			w.database.SetDown(false)
+		}
+	})
+}
+
+var verbsThatNeedStore = []string{"Durable", "Ask a stranger", "Find"}
+
 func (f lastingFault) play(w *world) {
 	if f.kind == "" {
 		f.kind = pick(w.rnd, kinds...)
@@ -65,7 +90,7 @@ func (f lastingFault) play(w *world) {
 
 	excluded := []string{"Watch"} // its monitors fire only when a session ends
 	if f.stopsStore {
-		excluded = append(excluded, "Durable", "Ask a stranger", "Find")
+		excluded = append(excluded, verbsThatNeedStore...)
 	}
 	drill.verbs = slices.DeleteFunc(slices.Clone(swarm.Verbs), func(v swarm.Verb) bool { return slices.Contains(excluded, v.Name) })
 	for range 3 {
