@@ -50,8 +50,9 @@ func TestPublishStandingQuietly_SkipsOnlyNeedlessHooks(t *testing.T) {
 
 	ann.OK(topic, "quiet", nil)
 	expect("quiet", "quiet", "2: ")
-	expect("quiet again", "quiet", "3: ")
-	expect("loud", "loud", "4: hook, pushes since &{1}")
+	ann.OK(topic, "join", nil)
+	expect("after a join", "quiet", "3: ")
+	expect("loud", "loud", "4: hook, pushes since &{2}") // the join has shown her that one
 
 	w.LoseStandings(func(string) bool { return true })
 	expect("lost", "loud", "4: ")

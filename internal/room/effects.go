@@ -38,6 +38,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.IsInput = r.beginsInput
 	if !f.IsInput && !f.IsTick {
 		r.settlePendingInputs(w)
+		r.standing.mayBeQuietAfterUndo = r.standing.mayBeQuiet
 	}
 
 	f.Offset = r.stream.Offset()
@@ -57,7 +58,7 @@ func (h host) Undo() {
 	h.room.members.undoChanges()
 	h.room.entries.Undo()
 	h.room.undoPendingInputs()
-	h.room.standing.mayBeQuiet = false // the standing that has set it may be among the undone effects
+	h.room.standing.mayBeQuiet = h.room.standing.mayBeQuietAfterUndo // the standing that has set it may be among the undone effects
 }
 
 // Execute implements entity.Host.

@@ -20,7 +20,8 @@ type standingPublisher struct {
 	room   *Entity
 	number uint64 // of the last publication; 0 if there was none
 
-	mayBeQuiet bool // see part.Frame. The lead of branches needs it too, although it publishes nothing itself
+	mayBeQuiet          bool // see part.Frame. The lead of branches needs it too, although it publishes nothing itself
+	mayBeQuietAfterUndo bool // its value before the handlers that can still be undone
 }
 
 func (s *standingPublisher) isEnabled() bool {
