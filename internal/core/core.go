@@ -138,7 +138,7 @@ type Core struct {
 	evictedEarly, wakeUps            prometheus.Counter
 
 	installing     sync.Mutex      // held by Install, and while runPeriodicChecks derives degraded from the table
-	claims         retry.Timer     // due claimTime after the last change of owners; guarded by installing
+	claims         retry.Timer     // due claimTime after a change of owners; guarded by installing
 	entities       int             // the last value of consensus.Load; used by Run alone
 	storeCondition store.Condition // the last value of consensus.StoreHealth; used by Run alone
 

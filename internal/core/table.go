@@ -45,7 +45,9 @@ func (c *Core) Install(t *shard.Table) {
 		c.releaseLostPartitions(t, change.Lost, nodesChanged || hasDiverged)
 		c.activateGainedPartitions(t, change, nodesChanged)
 		c.ownersTable.Store(t)
-		c.claims.Set(time.Now().Add(claimTime))
+		if !c.claims.IsSet() { // a node that flaps must not postpone the check for ever
+			c.claims.Set(time.Now().Add(claimTime))
+		}
 	}
 
 	if hasDiverged {
