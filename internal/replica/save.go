@@ -492,7 +492,8 @@ func (p *partition) completeStoreWriteBatch() {
 
 	if s.urgency != never {
 		p.parent.wakeStoreWriter(p.number, s.urgency)
-	} else if len(s.dirty) > 0 {
+	}
+	if !b.isComplete && len(s.dirty) > 0 {
 		p.parent.storeQueues.postpone(p.number)
 	}
 	if hasTerm := p.parent.opt.Store == store.InFiles || s.serial != 0; hasTerm && b.drops == p.reads.drops {
