@@ -89,12 +89,15 @@ func (r *ShowRecord) explainDelay(during Span) (outage, probe time.Duration) {
 		faults = Span{From: r.Faults.From.Add(-outageLead), To: r.Faults.To.Add(outageTail)}
 	}
 
+	// A call during the faults shows no lag, but the network is still slow in the rest of the span. The show's other calls measure that.
+	outage = overlap(during, faults)
+	isPartlyHidden := outage > 0 && outage < during.To.Sub(during.From)
 	for _, call := range r.LagSamples {
-		if overlap(call, during) > 0 {
+		if isPartlyHidden || overlap(call, during) > 0 {
 			probe = max(probe, call.To.Sub(call.From)-overlap(call, faults))
 		}
 	}
-	return overlap(during, faults), probe + probeTolerance
+	return outage, probe + probeTolerance
 }
 
 func overlap(a, b Span) time.Duration {

@@ -73,3 +73,21 @@ func TestCheating_TotalsStayExact(t *testing.T) {
 	judged(t, "paid without winning", play(CheaterRecord{Balance: 1}), []Kind{MoneyExtra})
 	judged(t, "points without an answer", play(CheaterRecord{Points: 1}), []Kind{CheaterGained})
 }
+
+// Calls take 1 s. The question lasts from 100 to 120 s, and has one call at its start.
+func TestExplainDelay_FaultDoesNotHideLag(t *testing.T) {
+	span := func(from, to int64) *Span { return &Span{From: time.Unix(from, 0), To: time.Unix(to, 0)} }
+	for name, c := range map[string]struct {
+		faults *Span
+		want   time.Duration
+	}{
+		"no fault":                      {want: time.Second},
+		"the fault covers the call":     {faults: span(89, 90), want: time.Second},
+		"the fault covers the question": {faults: span(89, 120)},
+	} {
+		r := &ShowRecord{Faults: c.faults, LagSamples: []Span{*span(10, 11), *span(101, 102)}}
+		if _, probe := r.explainDelay(*span(100, 120)); probe != c.want+probeTolerance {
+			t.Errorf("%s: probe = %v, want %v", name, probe, c.want+probeTolerance)
+		}
+	}
+}
