@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -148,7 +149,6 @@ func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
 var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
 		"the store is not available, and this change must be persisted; nothing was changed")
-	cutOff       = part.Failed(protocol.CodeUnavailable, time.Second, "this node is cut off, and cannot know whether the call was executed")
 	afterCutOff  = part.Failed(protocol.CodeBusy, 0, "the round is being counted")
 	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages are queued for an unreachable player or room")
 	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "the receiver is closed, and is still delivering its last messages")
@@ -162,8 +162,8 @@ func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 		return &afterCutOff
 	case out.Durable && (r.local.Context.IsUnsaved || r.deps.Replica.CheckStorable(r.Key) != nil):
 		return &noStore
-	case r.isRefusalInDoubt(out):
-		return &cutOff
+	case out.MayChange && out.Answer.Set && r.IsInDoubt(out.Answer.Code):
+		return &replica.InDoubt
 	case out.HasDelivered && r.deliveries.IsFullFor(out.Effects, m.Once):
 		return &receiverFull
 	case out.Undone(m):
@@ -172,14 +172,14 @@ func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	return nil
 }
 
-// isRefusalInDoubt reports whether a handler has rejected a call while this node is cut off from the majority of nodes, which may have
-// committed that same call. Example: Ann sends a deposit and a transfer, and the majority executes both. She retries them on an isolated
-// node, which finds too few coins for the transfer.
-func (r *Runtime) isRefusalInDoubt(out *part.Outcome) bool {
-	isRefusal := out.MayChange && out.Answer.Set && out.Answer.Code != protocol.CodeOK
-	usesStore := r.hasDurableState || r.wasDeniedStore
-	return isRefusal && usesStore && r.deps.Replica.Router.Table().IsCutOff
+// IsInDoubt reports whether replica.InDoubt must replace a reply with this code, whether it is new or cached. That holds for a rejection
+// while this node is cut off from the majority of nodes, which may commit that same call. Example: Ann sends a deposit and a transfer, and
+// the majority executes both. She retries them on an isolated node, which finds too few coins for the transfer.
+func (r *Runtime) IsInDoubt(code protocol.Code) bool {
+	return code != protocol.CodeOK && r.usesStore() && r.deps.Replica.Router.Table().IsCutOff
 }
+
+func (r *Runtime) usesStore() bool { return r.hasDurableState || r.wasDeniedStore }
 
 // handlerResult says how a handler without a caller has ended. Unless it is resultDone, nothing was changed.
 type handlerResult uint8

@@ -232,6 +232,7 @@ func (r *Runtime) Finish(w *shard.Worker) {
 		r.serveDueCallers(w)
 	}
 
+	r.Outbox.UsesStore = r.usesStore()
 	r.Outbox.Finish(r.deps.Replica, r.Key, change)
 	if at, ok := r.Timers.Next(); ok {
 		w.WakeAt(at)

@@ -204,6 +204,8 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 		p.refuseWithoutCaching(ref, entity.UsedRef)
 	case s.canReexecuteJoin(c, cached):
 		return false
+	case p.IsInDoubt(cached.code()):
+		p.refuseBypassingOutbox(ref, &replica.InDoubt)
 	default:
 		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its reply waits for an unavailable store
 			p.refuseBypassingOutbox(ref, a)

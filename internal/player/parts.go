@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player/accounts"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/protocol"
@@ -172,6 +173,8 @@ func (p *Entity) handleEntityCall(w *shard.Worker, e *envelope.Envelope) {
 	case isConflict:
 		p.replyToEntity(e, entity.UsedRef, 0)
 	case note != nil && note.Phase == outcome.Running:
+	case note != nil && p.IsInDoubt(note.Answer.Code):
+		p.replyToEntity(e, replica.InDoubt, 0)
 	case note != nil:
 		p.replyToEntity(e, note.Answer, envelope.FlagNoted)
 	case pt == nil:

@@ -48,9 +48,11 @@ type cachedReply struct {
 	frame       []byte // the whole REPLY frame
 }
 
-func (cr cachedReply) isRefusal() bool {
+func (cr cachedReply) isRefusal() bool { return cr.code() != protocol.CodeOK }
+
+func (cr cachedReply) code() protocol.Code {
 	r, _ := protocol.ParseReply(cr.frame[protocol.LengthSize:])
-	return r.Status != protocol.CodeOK
+	return r.Status
 }
 
 // A record is: the frame's length (4 bytes), ref, seq and fingerprint (8 bytes each), frame.

@@ -35,6 +35,8 @@ func (policy *Policy) HasStore() bool { return policy.Partitions.opt.Store != st
 type Outbox struct {
 	// Barrier applies to all messages that are sent from now on.
 	Barrier Barrier
+	// UsesStore says that the entity makes durable changes; see InDoubt.
+	UsesStore bool
 
 	partition    *partition    // nil until the entity has handled something
 	record       *Record       // nil: the entity has no state
@@ -74,6 +76,7 @@ type outgoingMessage struct {
 	node       envelope.NodeID // zero: by key
 	barrier    Barrier
 	wantsFlush bool // it also waits until the whole state is persisted, but only while the store works
+	usesStore  bool // Outbox.UsesStore
 }
 
 // messageBatch holds the messages that an entity sends while it handles one message. Batches are pooled, so that an idle entity holds none.
@@ -320,6 +323,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	}
 
 	for i := 0; b != nil && i < len(b.list); i++ {
+		b.list[i].usesStore = o.UsesStore
 		p.sendOrHoldMessage(o.record, &b.list[i])
 	}
 }
@@ -349,7 +353,7 @@ func (o *Outbox) SendAfterCommit(policy *Policy, n envelope.NodeID, e *envelope.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o.record != nil && o.mayCommit(o.record.key) {
-		p.sendOrHoldMessage(o.record, &outgoingMessage{env: *e, node: n, barrier: o.Barrier})
+		p.sendOrHoldMessage(o.record, &outgoingMessage{env: *e, node: n, barrier: o.Barrier, usesStore: o.UsesStore})
 	}
 }
 

@@ -189,6 +189,10 @@ func (p *partition) becomeOwner(isCutOff bool) {
 			p.renewVersion(r, p.currentVersion())
 		}
 
+		if isCutOff {
+			r.withdrawRejections()
+		}
+
 		r.isEvicted = false
 		if r.isEmpty() {
 			o.deleted = append(o.deleted, r)

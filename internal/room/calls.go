@@ -10,6 +10,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -118,6 +119,8 @@ func (r *Entity) answerIfNoted(e *envelope.Envelope) (isHandled bool) {
 	case note.Phase == outcome.Running:
 	case note.Phase == outcome.Joined && e.Event == part.JoinEvent && r.findMember(e.From, e.Session) != nil:
 		return false // a member's join is idempotent, and returns the state
+	case r.IsInDoubt(note.Answer.Code):
+		r.sendReply(e, replica.InDoubt, 0)
 	default:
 		r.sendReply(e, note.Answer, envelope.FlagNoted|envelope.FlagLeft) // it may have been a leave; sendReply removes that flag for a member
 	}
