@@ -24,11 +24,13 @@ are dead or cannot be reached, partitions without an owner or a copy (replica), 
 counting answers. Then it shows the largest rooms. --limits adds the limits of that node, and which player's connection has most
 data waiting.
 
-It also gives early warnings:
+It also gives these warnings, which --ignore turns into notes:
   certificates   a certificate that expires within 30 days
   disk           a data directory whose disk is nearly full
   memory         a node that could not take its share if another one stopped
+  panics         a game's handler that keeps panicking, has exceeded a limit, or has killed a node
   settings       a setting that should be equal on all nodes, but differs
+  stuck          work that has not advanced for a minute, such as a call, a timer or an unsaved change
 
 Lines with a dot are notes, such as repaired entities or rejected unknown nodes. They do not change the exit code.`,
 		Example: `  gamed check
