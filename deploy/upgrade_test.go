@@ -43,7 +43,8 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 	s.env = append(s.env, "GO_IMAGE="+goImage(t))
 	s.shell("./cluster.sh upgrade")
 	s.awaitHealthy(3)
-	if list := s.shell("./cluster.sh node list"); strings.Count(list, cli.Release) != 3 {
+	// The space keeps a build from counting too, as in "0.4.0 (build v0.4.0-dirty)".
+	if list := s.shell("./cluster.sh node list"); strings.Count(list, " "+cli.Release) != 3 {
 		t.Errorf("node list printed:\n%s\nwant three nodes of release %s", list, cli.Release)
 	}
 	deposit(2)

@@ -181,7 +181,7 @@ func (c *mixedCluster) site(meanwhile func()) scenario.Site {
 func (c *mixedCluster) checkMixIsReported(commands, node release) {
 	admin := "--admin=" + c.Process(c.nodeOf(node)).Admin
 	testkit.Must(c.t, wait.Poll(c.t.Context(), testkit.Timeout, func() error {
-		if list := run(c.t, "", commands.binary, "node", "list", admin); strings.Count(list, cli.Release) != 2 {
+		if list := run(c.t, "", commands.binary, "node", "list", admin); strings.Count(list, " "+cli.Release) != 2 {
 			return fmt.Errorf("node list printed:\n%s\nwant two nodes of release %s", list, cli.Release)
 		}
 
