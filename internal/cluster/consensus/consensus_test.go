@@ -87,6 +87,23 @@ func TestRecovery(t *testing.T) {
 	}
 }
 
+// A survivor gets the report of the recovered cluster before its first Raft message. Its own links have not changed for a long time.
+func TestRecovery_SurvivorKeepsItsState(t *testing.T) {
+	w := newWorld(t, Config{Store: store.InMemory})
+	nodes := w.form("", "", "", "", "")
+	w.within(10*time.Second, "the table to settle", w.isSettled)
+	w.kill(nodes[2:]...)
+	w.run(2*wrongClusterGrace, func() bool { return false })
+
+	survivor := nodes[1]
+	member := survivor.member
+	w.step(nodes[0], Recover{})
+	w.within(5*time.Second, "the recovery", w.serves)
+	if survivor.member != member {
+		t.Error("the survivor has dropped its state, and joined as a new member")
+	}
+}
+
 // One node is down while the others continue. After a full restart, it must not serve with its stale table.
 func TestStaleNode_WaitsForMajority(t *testing.T) {
 	w := newWorld(t, withFiles)

@@ -32,6 +32,7 @@ type joinState struct {
 	wantedCluster     shard.ClusterID // the cluster that this blank node asks to join
 	hasYielded        bool            // it has left its cluster for another one, so it never bootstraps one alone
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
+	successorSeenAt   time.Duration   // since when it sees a cluster that was recovered from its own; 0: it does not
 	recoverUntil      time.Duration   // when the operator's recovery request expires
 
 	strangers           []stranger    // nodes of other clusters that gossip has rejected
@@ -333,8 +334,15 @@ func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 // lose drops its state, to join the other cluster. One with a store exits if it is clearly in the wrong cluster. Otherwise both keep
 // running, and report each other.
 func (m *Machine) resolveClusterConflict() {
+	strangers := m.listStrangers()
+	if !slices.ContainsFunc(strangers, func(s stranger) bool { return s.report.Parent == m.table.Cluster }) {
+		m.join.successorSeenAt = 0
+	} else if m.join.successorSeenAt == 0 {
+		m.join.successorSeenAt = m.now
+	}
+
 	isMisplaced := false
-	for _, s := range m.listStrangers() {
+	for _, s := range strangers {
 		own := m.Report()
 		other := s.report
 		if m.shouldYieldToOtherCluster(own, other) {
@@ -399,7 +407,8 @@ func (m *Machine) shouldYieldToOtherCluster(own, other *Report) bool {
 	}
 
 	// If the other cluster was recovered from this node's own, this node may be a member of it, and get its first Raft message in a moment.
-	mayBeAdopted := other.Parent == own.Cluster && m.now-m.join.peersChangedAt < wrongClusterGrace
+	waitingSince := max(m.join.successorSeenAt, m.join.peersChangedAt, m.lease.resumedAt)
+	mayBeAdopted := other.Parent == own.Cluster && m.now-waitingSince < wrongClusterGrace
 	isOtherServing := other.HasMajority && other.Stage == shard.Formed
 	return !own.HasMajority && isOtherServing && !mayBeAdopted
 }
