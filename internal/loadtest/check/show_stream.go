@@ -78,6 +78,7 @@ func (j *showJudge) checkAndMergeStreams() {
 	}
 
 	room := map[uint64]first{}
+	behind := j.offsetsLostByBranch()
 	for _, p := range j.players {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
 		maySkip := j.FollowsPowerCut
@@ -102,6 +103,7 @@ func (j *showJudge) checkAndMergeStreams() {
 			if v.Topic != j.Topic {
 				continue
 			}
+			v.Offset += behind[p.Branch]
 			if seen, ok := room[v.Offset]; ok && seen.event == v.Event && slices.Equal(seen.payload, v.Payload) {
 				continue // decoding a million equal pushes would take seconds
 			}
@@ -123,10 +125,31 @@ func (j *showJudge) checkAndMergeStreams() {
 
 	for _, p := range j.players {
 		if n := len(offsets); n > 0 && !slices.ContainsFunc(p.Pushes,
-			func(v Received) bool { return v.Topic == j.Topic && v.Offset == offsets[n-1] }) {
+			func(v Received) bool { return v.Topic == j.Topic && v.Offset+behind[p.Branch] == offsets[n-1] }) {
 			j.Add(StreamGap, "%s did not get the last push, %d", p.Name, offsets[n-1])
 		}
 	}
+}
+
+// offsetsLostByBranch returns how far each branch's offsets are behind the highest. Each branch numbers its own pushes, and a power cut in
+// an earlier show may have undone more of them in one than in another.
+func (j *showJudge) offsetsLostByBranch() map[string]uint64 {
+	if !j.FollowsPowerCut {
+		return nil
+	}
+
+	var highest uint64
+	offsets := map[string]uint64{}
+	for _, p := range j.players {
+		if i := slices.IndexFunc(p.Pushes, func(v Received) bool { return v.Event == "winners" }); i >= 0 {
+			offsets[p.Branch] = p.Pushes[i].Offset
+			highest = max(highest, p.Pushes[i].Offset)
+		}
+	}
+	for branch, offset := range offsets {
+		offsets[branch] = highest - offset
+	}
+	return offsets
 }
 
 // checkEventSequence checks the order and content of the room's stream: question and result in turn, then winners.
