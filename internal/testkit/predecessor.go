@@ -44,3 +44,32 @@ func PredecessorSource(t testing.TB, root string) string {
 	Must(t, os.Rename(incomplete, dir))
 	return dir
 }
+
+// BuildAlarmServer compiles test/upgrades/testdata/server with the gamed in the directory source, and returns the path of the binary.
+// root is the top of the repository.
+func BuildAlarmServer(t testing.TB, root, source string) string {
+	t.Helper()
+	program, err := os.ReadFile(filepath.Join(root, "test/upgrades/testdata/server/main.go"))
+	Must(t, err)
+
+	// The two modules have different paths after "make rename".
+	text := strings.ReplaceAll(string(program), `"`+runGo(t, root, "list", "-m"), `"`+runGo(t, source, "list", "-m"))
+	binary := filepath.Join(t.TempDir(), "server")
+	Must(t, os.WriteFile(binary+".go", []byte(text), 0o600))
+	runGo(t, source, "build", "-ldflags=-s", "-o", binary, binary+".go")
+	return binary
+}
+
+// runGo runs the Go tool in a directory, and returns its standard output.
+func runGo(t testing.TB, dir string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}

@@ -3,9 +3,7 @@
 package upgrades
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -39,16 +37,7 @@ type release struct{ name, binary string }
 
 func buildReleases(t *testing.T) (old, next release) {
 	t.Helper()
-	program, err := os.ReadFile("testdata/server/main.go")
-	testkit.Must(t, err)
-
-	build := func(name, source string) release {
-		// The two modules have different paths after "make rename".
-		text := strings.ReplaceAll(string(program), `"`+run(t, root, "go", "list", "-m"), `"`+run(t, source, "go", "list", "-m"))
-		binary := filepath.Join(t.TempDir(), name)
-		testkit.Must(t, os.WriteFile(binary+".go", []byte(text), 0o600))
-		run(t, source, "go", "build", "-ldflags=-s", "-o", binary, binary+".go")
-		return release{name: name, binary: binary}
-	}
-	return build("old", testkit.PredecessorSource(t, root)), build("new", root)
+	old = release{name: "old", binary: testkit.BuildAlarmServer(t, root, testkit.PredecessorSource(t, root))}
+	next = release{name: "new", binary: testkit.BuildAlarmServer(t, root, root)}
+	return old, next
 }
