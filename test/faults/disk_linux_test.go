@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -61,12 +60,9 @@ func TestStoreOutage(t *testing.T) {
 			mend := func(testing.TB) { s.must(os.Remove(ballast)) }
 			told := "the store does not work"
 			switch fault {
-			case "read-only file": // a mounted disk with an open file cannot be made read-only, but this limit fails all writes too
-				limit := func(bytes string) {
-					s.must(exec.Command("prlimit", "--pid", fmt.Sprint(s.nodes.Process("b").Pid()), "--fsize="+bytes+":").Run())
-				}
-				limit("0")
-				mend = func(testing.TB) { limit("unlimited") }
+			case "read-only file":
+				s.must(s.limitFileSize("b", "0"))
+				mend = func(testing.TB) { s.must(s.limitFileSize("b", "unlimited")) }
 			case "stopped database":
 				s.db.Stop(t)
 				mend = s.db.Start

@@ -13,7 +13,7 @@
 //   - Foreign disks and databases: TestDisk_FromOtherCluster, TestDisk_FromBeforeRestore, TestDatabase_HasOneCluster
 //   - Duplicate names: TestNodeName_Duplicate, TestRestart_Elsewhere, TestDoubleLogin
 //   - A game with stakes through kills, a power cut, an upgrade and a rollback: TestCards
-//   - Everything at random: TestSoak
+//   - Everything at random, and leaks: TestSoak
 //
 // # Running
 //

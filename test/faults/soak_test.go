@@ -28,8 +28,17 @@ import (
 // Each restart is a power cut that drops what was not synced. With files, bits flip on one disk at a time, and syncs become slow.
 // With any store, single nodes lose packets or get too little CPU.
 //
-// With GAMED_MINUTES it runs for that many minutes, and has a case for every store. make soak selects some of them.
+// The full tier adds the cases "shows", which have timers, store outages and the previous release, and look for leaks. See [showSoak].
+//
+// With GAMED_MINUTES it runs for that many minutes, and has a case for every store. make soak selects some of them. When one case fails,
+// the others end too.
 func TestSoak(t *testing.T) {
+	var old, next string
+	if tier.IsFull() { // before t.Parallel, so that the compiler does not slow down the nodes of other tests
+		const root = "../.."
+		old = testkit.BuildAlarmServer(t, root, testkit.PredecessorSource(t, root))
+		next = testkit.BuildAlarmServer(t, root, root)
+	}
 	t.Parallel()
 
 	kinds := []string{"files", "postgres"}
@@ -38,11 +47,22 @@ func TestSoak(t *testing.T) {
 		kinds, length = append(kinds, "memory", "both"), tier.SoakTime()
 	}
 
+	isOver := func(began time.Time) bool { return time.Since(began) >= length || t.Failed() }
+
+	if tier.IsFull() {
+		t.Run("shows new postgres", func(t *testing.T) { soakShows(t, "postgres", next, next, isOver) })
+		t.Run("shows mixed files", func(t *testing.T) { soakShows(t, "files", old, next, isOver) })
+	}
+	if tier.IsFull() && tier.SoakTime() > 0 {
+		t.Run("shows new files", func(t *testing.T) { soakShows(t, "files", next, next, isOver) })
+		t.Run("shows mixed postgres", func(t *testing.T) { soakShows(t, "postgres", old, next, isOver) })
+	}
+
 	for _, policy := range []string{"quorum", "available"} {
 		for _, kind := range kinds {
 			t.Run(policy+" "+kind, func(t *testing.T) {
 				alwaysOnly(t, policy+" "+kind, "quorum files", "available postgres")
-				s := &soak{stored: withDisks(t, kind, 5, 1, "--policy", policy), kind: kind, length: length, random: random(t, 0),
+				s := &soak{stored: withDisks(t, kind, 5, 1, "--policy", policy), kind: kind, isOver: isOver, random: random(t, 0),
 					done: map[string]int{}, slowSpells: map[string]int{}}
 				s.note("seed %d", tier.Seed(t))
 				s.under(workload{savers: 40, pause: slow}, s.run)
@@ -56,7 +76,7 @@ func TestSoak(t *testing.T) {
 type soak struct {
 	*stored
 	kind   string
-	length time.Duration
+	isOver func(began time.Time) bool
 	random *rand.Rand
 	done   map[string]int
 
@@ -107,7 +127,7 @@ func (s *soak) some(from, to time.Duration) time.Duration {
 }
 
 func (s *soak) run(ctx context.Context) error {
-	for end := time.Now().Add(s.length); time.Now().Before(end); {
+	for began := time.Now(); !s.isOver(began); {
 		if err := errors.Join(s.breakTwice(ctx), s.repair(ctx)); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -83,6 +84,12 @@ func (s *stored) loseDisks(names ...string) (err error) {
 		err = errors.Join(err, os.RemoveAll(s.dataDir(name)))
 	}
 	return err
+}
+
+// limitFileSize fails all writes of a node with "0", until it is called with "unlimited". It stands in for a read-only disk, because a
+// mounted disk with an open file cannot be made read-only.
+func (s *stored) limitFileSize(node, bytes string) error {
+	return exec.Command("prlimit", "--pid", fmt.Sprint(s.nodes.Process(node).Pid()), "--fsize="+bytes+":").Run()
 }
 
 func bothStores(t *testing.T, f func(t *testing.T, kind string)) {
