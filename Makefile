@@ -3,7 +3,7 @@
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null)
 FUZZTIME ?= 2000x
 MINUTES  ?= 10
-CASES    ?= quorum_(files|postgres)
+CASES    ?= quorum_files|shows_new_postgres|shows_mixed_files
 BENCH    ?= .
 RUNS     ?= 3
 RELEASER := v2.17.0
@@ -17,7 +17,7 @@ GOBIN    := $(shell go env GOPATH)/bin
 
 # Targets without ## are for maintainers. CONTRIBUTING.md lists them.
 help:
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # Profile-guided optimization saves 2 to 4 % of the CPU time per message. The file is not named default.pgo, because then every test that
 # builds gamed would compile all packages a second time.
@@ -27,6 +27,10 @@ BUILD := CGO_ENABLED=0 go build $(RELEASE_FLAGS)
 
 build: ## the static binary bin/gamed
 	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
+
+.PHONY: release-check
+release-check: ## all that a release must pass, in some hours; STEPS='ci full mutants soak' selects
+	bash .ci/release-check $(STEPS)
 
 .PHONY: release
 # A commit without a tag gets the release that the source names, marked as coming before it.
@@ -90,9 +94,9 @@ race-build:
 mutants: ## plant each bug of test/mutants, and fail unless the tests catch it; ONLY=regexp selects
 	go run ./test/mutants '$(value ONLY)'
 
-soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
+soak: ## MINUTES (10) of random faults under load; looks for leaks; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \
-		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
+		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/($(CASES))'
 
 # The limits are for two cores that the nodes, the players and other work share. They find a cluster that stalls, not one that got 10 % slower.
 # They apply only with GAMED_TIER=full, as in make bench-check. LOAD_FLAGS overrides them.

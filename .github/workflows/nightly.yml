@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [full, mutants]
+        step: [full, mutants, soak]
     uses: ./.github/workflows/run.yml
     with:
       step: ${{ matrix.step }}
