@@ -42,7 +42,7 @@ func alwaysOnly(t *testing.T, name string, always ...string) {
 	}
 }
 
-// timed begins a test of a promised time. The full tier measures it, so there no other test may run beside it.
+// timed begins a test that has the machine to itself in the full tier, where it measures a promised time or saturates the processors.
 func timed(t *testing.T) {
 	if !tier.IsFull() {
 		queue(t)

@@ -73,17 +73,17 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 
 // TestEagerRestore starts from a store with many accounts. All must be loaded before they receive a message.
 func TestEagerRestore(t *testing.T) {
-	bothStores(t, func(t *testing.T, kind string) {
-		players := 500
-		if tier.IsFull() {
-			players = 100_000
-		}
-		s := &stored{balance: 1, world: alone(t, 3, 0,
-			cluster.NodesOptions{AtOnce: true, Args: []string{importSleepers(t, kind, players), "--restore", "eager", "--expect", "3"}})}
-		s.must(s.inMemory(players))
-		s.note("%d players are in memory", players)
-		s.must(s.wake())
-	})
+	timed(t)
+	players := size(500, 100_000)
+	for _, kind := range []string{"files", "postgres"} {
+		t.Run(kind, func(t *testing.T) {
+			s := &stored{balance: 1, world: alone(t, 3, 0,
+				cluster.NodesOptions{AtOnce: true, Args: []string{importSleepers(t, kind, players), "--restore", "eager", "--expect", "3"}})}
+			s.must(s.inMemory(players))
+			s.note("%d players are in memory", players)
+			s.must(s.wake())
+		})
+	}
 }
 
 // TestBackupNumbers takes a backup of three nodes, while 100 players make 500 deposits a second. It has a million accounts.
@@ -277,7 +277,8 @@ func BenchmarkStore(b *testing.B) {
 // heap of a node that runs all the time must not grow with the number of players that it has seen.
 func TestStore_DayOfPlayers(t *testing.T) {
 	tier.Require(t, tier.Full)
-	s := withStore(t, "files", 3, 0)
+	s := &stored{dir: t.TempDir()}
+	s.start(t, "files", 3, 0, nil) // not in parallel, because the waves saturate the machine
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
 
