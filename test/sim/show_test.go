@@ -118,6 +118,10 @@ func (s *liveShow) playRun(hasRulings bool, faults int) {
 	if hasRulings {
 		w.startScript(s.lead)
 	}
+	if faults > 0 { // they may overlap every answer, and then no call shows the checker how slow the network is
+		before := w.began.Add(-time.Minute)
+		s.record.LagSamples = append(s.record.LagSamples, check.Span{From: before, To: before.Add(s.probeTime())})
+	}
 	for range faults {
 		w.run(w.randomDuration(12*time.Second), nil)
 		s.injectFault(!hasRulings) // a power cut may undo a ruling, which this host would not notice

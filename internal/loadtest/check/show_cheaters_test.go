@@ -17,13 +17,16 @@ func TestCheating_Limits(t *testing.T) {
 	for name, c := range map[string]struct {
 		length, stoppage time.Duration
 		uncounted        int64
+		isOneRoom        bool
 		faults           *Span
 		lag              []Span
 		cheater          CheaterRecord
 		want             []Kind
 	}{
 		"on time":                  {length: 12 * s},
-		"held open":                {length: 16 * s, want: []Kind{HeldOpen}},
+		"held open":                {length: 16 * s, isOneRoom: true, want: []Kind{HeldOpen}},
+		"through the lead":         {length: 16 * s},
+		"held open with branches":  {length: 17 * s, want: []Kind{HeldOpen}},
 		"stoppage without a cause": {length: 14 * s, stoppage: 2 * s, want: []Kind{ClockStopped}},
 		"stoppage by lag":          {length: 14 * s, stoppage: 2 * s, lag: []Span{*span(s, 2*s)}},
 		"lag does not add up":      {length: 16 * s, stoppage: 4 * s, lag: []Span{*span(s, 2*s), *span(3*s, 4*s)}, want: []Kind{ClockStopped}},
@@ -47,6 +50,9 @@ func TestCheating_Limits(t *testing.T) {
 	} {
 		r := &ShowRecord{Topic: "trivia:t", Show: Show{Questions: []Question{{Seconds: 10}}, Grace: 2 * s},
 			Bots: []*BotRecord{{}, {Branch: "late"}}, Cheaters: []*CheaterRecord{&c.cheater}, Faults: c.faults, LagSamples: c.lag}
+		if c.isOneRoom {
+			r.Bots[1].Branch = ""
+		}
 		f := &forge{r: r}
 		f.tell("question", counts(1, 0, 0))
 		f.tell("result", counts(1, 0, 0).Int("stoppage_ms", c.stoppage.Milliseconds()))
