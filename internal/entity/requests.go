@@ -130,6 +130,7 @@ func (q *Request) isUnderWayOn(by route) bool { return q.route != route{} && q.r
 
 // SendBehind sends a message to the receiver of q, which must be under way. The message arrives after q, or not at all.
 func (r *Runtime) SendBehind(q *Request, e *envelope.Envelope) {
+	e.From = r.Key // the receiver looks up the sender's term by it
 	r.addressByRoute(e, q.route)
 	r.Outbox.Route(e)
 }

@@ -281,4 +281,13 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimPartition_HidesUnconfirmedRejection",
 	},
+	{
+		name:    "barrier-has-no-sender",
+		promise: "A slow or hostile client cannot exhaust a node or stop a show's clock",
+		file:    "internal/entity/requests.go",
+		old:     "e.From = r.Key",
+		new:     "_ = e",
+		folder:  "test/sim",
+		tests:   "TestSimCutOff_IgnoresDeferredCalls",
+	},
 }

@@ -106,6 +106,24 @@ func TestSimCutOff_IgnoresDeferredCalls(t *testing.T) {
 	})
 }
 
+// After a failover the partitions have different terms. The room must compare a barrier's term with that of its sender's partition.
+func TestSimCutOff_IgnoresDeferredCallsAfterFailover(t *testing.T) {
+	for _, victim := range []string{"1", "2", "3"} {
+		seeds(t, 1, 20, func(w *world) {
+			ann, bob := w.startAuction()
+			w.do("kill " + victim)
+			w.settle()
+			w.run(20*time.Second, nil)
+
+			w.callAll("open", nil, ann)
+			first, second := ann.start("await"), bob.start("await")
+			if !w.run(2*time.Second, func() bool { return *first == protocol.CodeOK && *second == protocol.CodeOK }) {
+				w.fail("OnTally has not replied 2 s after a round of 1 s was opened")
+			}
+		})
+	}
+}
+
 // The first bid waits behind a blocked worker, and the room waits for it. The second comes after the cut-off.
 func TestSimCutOff_LateCallWaits(t *testing.T) {
 	for _, hasOutage := range []bool{false, true} {
