@@ -233,3 +233,20 @@ func TestPinger_CountsMissingRepliesOnlyWhileLinked(t *testing.T) {
 		}
 	}
 }
+
+// A peer reports one slow write, and then stops replying. That shows a slow peer, but not a slow store.
+func TestPinger_CountsStoreLatencyOnce(t *testing.T) {
+	h := newHarness(3)
+	h.run(2*time.Second, byNode(ms, time.Second))
+
+	targets := Targets(h.Members, h.Members[0].Node)
+	for i := range targets {
+		targets[i].Link = 1
+	}
+	for end := h.now + Window; h.now < end; h.now += time.Second {
+		h.pingers[0].Tick(h.now, targets, ms)
+	}
+	if got := h.pingers[0].Observations(); slices.ContainsFunc(got, func(o Observation) bool { return o.HasSlowStore }) {
+		t.Errorf("Observations = %+v, want none with a slow store", got)
+	}
+}

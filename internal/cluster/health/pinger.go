@@ -175,7 +175,6 @@ func (p *Pinger) closeSecond(now time.Duration, peers []*peer, ownLatency time.D
 		if max(peer.worstRoundTrip, unanswered)-peer.bestRoundTrip > maxQueueDelay {
 			lateReplies++
 		}
-		peer.worst = 0
 		peer.worstRoundTrip = 0
 		if peer.bestRoundTrip > 0 {
 			peer.bestRoundTrip += roundTripAging
@@ -190,7 +189,10 @@ func (p *Pinger) closeSecond(now time.Duration, peers []*peer, ownLatency time.D
 			baseline = others[len(others)/2]
 		}
 
-		hasSlowStore := isOutlier(peer.storeLatency, max(ownLatency, slowestStoreExcept(peer, peers)))
+		// Without this condition, one slow write of an overloaded peer would count again for each second in which it does not reply.
+		hasReplied := peer.worst > 0
+		peer.worst = 0
+		hasSlowStore := hasReplied && isOutlier(peer.storeLatency, max(ownLatency, slowestStoreExcept(peer, peers)))
 		peer.slowStore.add(hasSlowStore)
 
 		isSlow := hasSlowStore || isOutlier(latencies[i], baseline)
