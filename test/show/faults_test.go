@@ -54,7 +54,7 @@ func (k faultKind) drawTimeLine(random *rand.Rand, showTime time.Duration) strin
 // player's lives, points and prize with what the player did. The seeds cycle through the kinds of fault, with and without points.
 func TestShow_FairUnderRandomFaults(t *testing.T) {
 	long(t)
-	for seed := range tier.Seeds(t, tier.Pick(2, 2, 20), 0) {
+	for seed := range tier.Seeds(t, tier.Pick(2, 2, 2*len(faultKinds)), 0) {
 		turn := int((seed - 1) % uint64(2*len(faultKinds)))
 		fault := faultKinds[turn%len(faultKinds)]
 		kind := []string{trivia.Elimination, trivia.Points}[(turn+turn/len(faultKinds))%2]
@@ -87,7 +87,7 @@ func TestCheaters_WithoutFaults(t *testing.T) {
 func TestCheaters_WithRandomFaults(t *testing.T) {
 	long(t)
 	players := tier.Pick(80, 80, 300)
-	for seed := range tier.Seeds(t, tier.Pick(1, 1, 10), 0) {
+	for seed := range tier.Seeds(t, tier.Pick(1, 1, len(faultKinds)), 0) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		fault := faultKinds[seed%uint64(len(faultKinds))]
 		show := scenario.ShowOptions{
