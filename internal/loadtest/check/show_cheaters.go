@@ -201,11 +201,11 @@ func (j *showJudge) checkTiming(q int, t questionTiming) {
 		j.Add(ClockStopped, "question %d has %v of stoppage time; faults and lag explain %.1fs", q, t.stoppage, t.maxStoppage().Seconds())
 	}
 
-	roundTrips := time.Duration(4) // two probes for the cut-off, the sum, and the ranking
+	roundTrips := 4 // two probes for the cut-off, the sum, and the ranking
 	if slices.ContainsFunc(j.Bots, func(b *BotRecord) bool { return b.Branch != j.Bots[0].Branch }) {
 		roundTrips += 2 // the sum and the ranking also pass through the lead
 	}
-	limit := j.questionTime(q) + j.Show.Grace + t.maxStoppage() + roundTrips*t.probe
+	limit := j.questionTime(q) + j.Show.Grace + t.maxStoppage() + time.Duration(roundTrips)*t.probe
 	if length := t.closed.Sub(t.opened); length > limit {
 		j.Add(HeldOpen, "question %d took %.1fs; its time, grace period, faults and lag explain %.1fs", q, length.Seconds(), limit.Seconds())
 	}
