@@ -236,6 +236,7 @@ func (c *Context) Again() *Frame {
 	o.Durable = false
 	o.Undo = false
 	o.HasDelivered = false
+	o.IsSettled = false
 	o.IsDeadLetter = false
 	c.streamPushes = 0
 	c.Audit = Audit{IsOn: c.Audit.IsOn}
