@@ -68,6 +68,7 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	p.setBindingStored(pt, false)
 	pt.Incarnation = room
 	pt.Standing = nil
+	pt.IsSettled = false
 	pt.PushedStanding = nil
 	p.local.Subscribers.Invalidate(pt.Topic)
 	p.storeBinding(pt)
