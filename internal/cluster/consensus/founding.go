@@ -32,7 +32,7 @@ type joinState struct {
 	wantedCluster     shard.ClusterID // the cluster that this blank node asks to join
 	hasYielded        bool            // it has left its cluster for another one, so it never bootstraps one alone
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
-	successorSeenAt   time.Duration   // since when it sees a cluster that was recovered from its own; 0: it does not
+	successorSeenAt   time.Duration   // since when it sees a working cluster that was recovered from its own; 0: it does not
 	recoverUntil      time.Duration   // when the operator's recovery request expires
 
 	strangers           []stranger    // nodes of other clusters that gossip has rejected
@@ -335,7 +335,7 @@ func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 // running, and report each other.
 func (m *Machine) resolveClusterConflict() {
 	strangers := m.listStrangers()
-	if !slices.ContainsFunc(strangers, func(s stranger) bool { return s.report.Parent == m.table.Cluster }) {
+	if !slices.ContainsFunc(strangers, func(s stranger) bool { return s.report.Parent == m.table.Cluster && s.report.HasMajority }) {
 		m.join.successorSeenAt = 0
 	} else if m.join.successorSeenAt == 0 {
 		m.join.successorSeenAt = m.now
