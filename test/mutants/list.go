@@ -290,4 +290,13 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimCutOff_IgnoresDeferredCalls",
 	},
+	{
+		name:    "settle-applies-to-later-handlers",
+		promise: "every answer counts exactly once",
+		file:    "internal/part/context.go",
+		old:     "o.IsSettled = false",
+		new:     "_ = o",
+		folder:  "internal/part",
+		tests:   "TestBegin_ResetsWholeOutcome",
+	},
 }
