@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -47,10 +48,13 @@ func (w *world) nodesExcept(n *node) []*node {
 	return slices.Delete(slices.Clone(w.slots), n.slot, n.slot+1)
 }
 
-// pipeline makes the clients chat and deposit for the duration d, with up to 8 calls in flight each.
+// pipeline makes the clients chat and deposit for the duration d, with up to 8 calls in flight each. A client pauses while another is
+// far behind it, because a room replays only stream.MaxPushes. The rest of that history is for the calls in flight.
 func (w *world) pipeline(clients []*client, d time.Duration) {
 	w.run(d, func() bool {
-		if c := clients[w.rnd.IntN(len(clients))]; len(c.open) < 8 {
+		c := clients[w.rnd.IntN(len(clients))]
+		isFarBehind := func(other *client) bool { return other.offset+uint64(stream.MaxPushes.Value()/3) < c.offset }
+		if len(c.open) < 8 && !slices.ContainsFunc(clients, isFarBehind) {
 			c.say()
 			c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
 		}
