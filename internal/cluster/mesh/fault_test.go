@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
 	"gamed/internal/testkit/simnet"
 	"gamed/internal/testkit/tier"
@@ -341,6 +342,7 @@ func TestLink_ClosesWithoutHeartbeatReplies(t *testing.T) {
 			go func() { _, _ = io.Copy(io.Discard, c) }()
 		}
 
+		time.Sleep(wait.Tick / 2) // a check that coincides with a ping may find the reader busy, and does not count
 		for seq := uint64(1); seq < 20; seq++ {
 			for _, c := range conns {
 				_, _ = c.Write(appendPing(nil, seq, nil))

@@ -90,8 +90,7 @@ func (t *waitTimer) advance(ran, actual time.Duration) time.Duration {
 func (l *lane) checkTimeout(now, ran, period time.Duration) (hasTimedOut bool) {
 	if l.isInCallback.Load() {
 		l.silence = waitTimer{}
-		l.pongDelay = waitTimer{}
-		return false
+		ran = 0 // the pong may be unread, so the wait for it pauses; it must not begin again with each message of a deaf peer
 	}
 
 	silence := l.silence.advance(ran, now-time.Duration(l.lastReadAt.Load()))
