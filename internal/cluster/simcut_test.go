@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -40,6 +41,7 @@ func (n *simNode) via(o *simNode) string {
 // accepted immediately.
 func (w *world) checkFlapping(since time.Time) {
 	w.t.Helper()
+	w.checkMovesForBalance(since)
 	for _, n := range w.live() {
 		tables := n.tablesSince(since)
 		if slices.ContainsFunc(tables, func(t simTable) bool { return len(t.Nodes) == 1 }) {
@@ -70,6 +72,34 @@ func (w *world) checkFlapping(since time.Time) {
 		w.t.Logf("%s: at most %d moves a minute", n.self, most)
 		if most > 10 {
 			w.t.Errorf("seed %d: %s: partition %d moved %d times in a minute, want at most 10", w.seed, n.self, which, most)
+		}
+	}
+}
+
+// checkMovesForBalance checks that no partition left a healthy owner within 10 s of its last move. A table counts from its first
+// installation, because a node with bad links gets several at once.
+func (w *world) checkMovesForBalance(since time.Time) {
+	w.t.Helper()
+	var tables []simTable
+	for _, n := range w.live() {
+		tables = append(tables, n.tablesSince(since)...)
+	}
+	tables = slices.DeleteFunc(tables, func(t simTable) bool { return t.IsCutOff })
+	slices.SortFunc(tables, func(a, b simTable) int { return cmp.Or(cmp.Compare(a.Term, b.Term), a.at.Compare(b.at)) })
+
+	var movedAt [shard.Partitions]time.Time
+	for i, next := range tables[1:] {
+		for p := range uint16(shard.Partitions) {
+			was, _ := tables[i].OwnerOf(p)
+			if is, _ := next.OwnerOf(p); is == was {
+				continue
+			}
+			isForBalance := next.Has(was) && !next.MemberByName(was.Name).IsGivingAway()
+			if rest := next.at.Sub(movedAt[p]); isForBalance && rest < 10*time.Second {
+				w.t.Errorf("seed %d: table %d moved partition %d for balance %v after its last move, want 10 s", w.seed, next.Term, p, rest)
+				return
+			}
+			movedAt[p] = next.at
 		}
 	}
 }

@@ -115,6 +115,7 @@ func TestSimHeavyLoss(t *testing.T) {
 		w.within(20*time.Second, "complete placement", w.placed)
 		w.checkOrder()
 		w.checkTalk(200)
+		w.checkMovesForBalance(began)
 
 		for _, n := range w.live() {
 			tables := n.tablesSince(began)

@@ -371,7 +371,8 @@ func (Saved) apply(m *Machine) {
 	m.mustSendHeartbeats = m.mustSendHeartbeats || s.applied != m.applied
 	m.applied = s.applied
 	if s.table != m.table {
-		m.planner.trackRejoinsAndRemovals(m.table, s.table, m.now)
+		m.planner.dropRequestsForRemoved(m.table, s.table)
+		m.planner.damper.observe(m.table, s.table, m.now)
 		m.table = s.table
 		m.installedAt = m.now
 		m.mustSendHeartbeats = true

@@ -263,8 +263,7 @@ func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 // plannerState is what a node keeps in case it is the leader.
 type plannerState struct {
 	forgetRequests, decommissionRequests operatorRequests
-	rejoinedAt                           map[shard.NodeID]time.Duration
-	noRebalanceUntil                     time.Duration // no rebalancing before this time
+	damper                               flapDamper
 	linkLostAt                           time.Duration // when a link last went down
 	plannedAt                            time.Duration
 	isIdle                               bool // the last plan changed nothing, and the table is settled
@@ -272,11 +271,7 @@ type plannerState struct {
 	unusedDraft                          *shard.Table // an idle leader drafts a table of 64 KB in each tick
 }
 
-const (
-	operatorRequestTTL = 10 * time.Second // how long a Forget or Decommission stays valid while it has not taken effect
-	flapWindow         = time.Minute      // a process that rejoins twice within this time is flapping
-	flapCooldown       = 10 * time.Second // how long a flapping process must stay up before partitions move to it
-)
+const operatorRequestTTL = 10 * time.Second // how long a Forget or Decommission stays valid while it has not taken effect
 
 // operatorRequests maps a member's name to the time of an operator's request about it.
 type operatorRequests map[string]time.Duration
@@ -293,26 +288,12 @@ func (r *operatorRequests) has(nodeName string, now time.Duration) bool {
 	return ok && now-at < operatorRequestTTL
 }
 
-// trackRejoinsAndRemovals looks for processes that a table brings back, and for members that it has removed.
-func (s *plannerState) trackRejoinsAndRemovals(old, next *shard.Table, now time.Duration) {
-	if s.rejoinedAt == nil || len(s.rejoinedAt) > MaxMembers {
-		s.rejoinedAt = map[shard.NodeID]time.Duration{}
-	}
-
+// dropRequestsForRemoved forgets the requests about members that a table has removed. They are not meant for the next member of that name.
+func (s *plannerState) dropRequestsForRemoved(old, next *shard.Table) {
 	for i := range old.Members {
-		if member := &old.Members[i]; next.Member(member.ID) == nil { // a request is not meant for the next member of that name
+		if member := &old.Members[i]; next.Member(member.ID) == nil {
 			delete(s.forgetRequests, member.Node.Name)
 			delete(s.decommissionRequests, member.Node.Name)
 		}
-	}
-
-	for _, missing := range old.Missing {
-		if !next.Has(missing.ID) {
-			continue
-		}
-		if last, ok := s.rejoinedAt[missing.ID]; ok && now-last < flapWindow {
-			s.noRebalanceUntil = now + flapCooldown
-		}
-		s.rejoinedAt[missing.ID] = now
 	}
 }

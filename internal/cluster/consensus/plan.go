@@ -524,7 +524,7 @@ func (a *assignmentDraft) stepTowardTargets() {
 	if isPlaced || a.reached[owner] == nil {
 		return
 	}
-	if a.machine.now < a.machine.planner.noRebalanceUntil && !a.members[owner].IsGivingAway() {
+	if a.machine.planner.damper.holds(a.partition, a.machine.now) && !a.members[owner].IsGivingAway() {
 		a.preferCurrentHoldersAsTargets()
 	}
 
