@@ -271,6 +271,7 @@ func TestSimNodeCutOff(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.form(5, playsOn)
 				time.Sleep(20 * time.Second)
+				began := time.Now()
 				c.cut(w, c.what)
 				rest := []*simNode{w.nodes[0], w.nodes[1], w.nodes[3], w.nodes[4]}
 
@@ -281,17 +282,19 @@ func TestSimNodeCutOff(t *testing.T) {
 
 				t.Logf("survivors' table after %v", w.within(limit, "survivors' table", func() bool { return oneTable(rest...) }))
 				t.Logf("isolated after %v", w.within(5*time.Second, "single-node table", func() bool { return oneTable(w.nodes[2]) }))
+				time.Sleep(15 * time.Second) // the partitions that have failed over rest for 10 s, and are then rebalanced
 				settled := time.Now()
-				time.Sleep(40 * time.Second)
+				time.Sleep(30 * time.Second)
 
 				for _, n := range w.live() {
-					if tables := n.tablesSince(settled.Add(10 * time.Second)); len(tables) > 1 {
+					if tables := n.tablesSince(settled); len(tables) > 1 {
 						t.Errorf("%s: new tables in a stable network partition = %d, want 0", n.self, len(tables)-1)
 					}
 				}
 
 				c.cut(w, 0)
 				w.heals()
+				w.checkMovesForBalance(began)
 				w.checkOrder()
 			})
 		})

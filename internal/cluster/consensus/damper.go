@@ -14,18 +14,23 @@ const (
 // flapDamper delays moves for balance while members go silent and return (flap damping). It has two rules:
 //
 //   - For flapWindow after a member has gone silent or rejoined, each partition that moves stays with its new owner for flapCooldown.
-//   - After a flapping process has rejoined, all partitions stay for flapCooldown.
+//     Its copies still go to their targets, so they spread over the zones.
+//   - After a flapping process has rejoined, all owners and copies stay for flapCooldown.
 //
 // It delays no failover, drain or replacement of a lost copy. Every node observes the tables, so a new leader continues the delays.
 type flapDamper struct {
-	rejoinedAt    map[shard.NodeID]time.Duration
-	unstableUntil time.Duration
-	heldUntil     [shard.Partitions]time.Duration
+	rejoinedAt        map[shard.NodeID]time.Duration
+	unstableUntil     time.Duration
+	replicasHeldUntil time.Duration
+	ownerHeldUntil    [shard.Partitions]time.Duration
 }
 
 // observe records what a new table changes.
 func (d *flapDamper) observe(old, next *shard.Table, now time.Duration) {
 	hasRejoined, isFlapping := d.recordRejoins(old, next, now)
+	if isFlapping {
+		d.replicasHeldUntil = now + flapCooldown
+	}
 	if hasRejoined || hasMemberGoneSilent(old, next) {
 		d.unstableUntil = now + flapWindow
 	}
@@ -33,16 +38,19 @@ func (d *flapDamper) observe(old, next *shard.Table, now time.Duration) {
 		return
 	}
 
-	for p := range d.heldUntil {
-		if isFlapping || next.Assignments[p].OwnerTerm != old.Assignments[p].OwnerTerm {
-			d.heldUntil[p] = now + flapCooldown
+	for p := range d.ownerHeldUntil {
+		if next.Assignments[p].OwnerTerm != old.Assignments[p].OwnerTerm {
+			d.ownerHeldUntil[p] = now + flapCooldown
 		}
 	}
 }
 
-// holds reports whether a partition must not move for balance now.
-func (d *flapDamper) holds(partition int, now time.Duration) bool {
-	return now < d.heldUntil[partition]
+// holdsReplicas reports whether no owner or copy may move for balance now.
+func (d *flapDamper) holdsReplicas(now time.Duration) bool { return now < d.replicasHeldUntil }
+
+// holdsOwner reports whether a partition must not change its owner for balance now.
+func (d *flapDamper) holdsOwner(partition int, now time.Duration) bool {
+	return now < d.ownerHeldUntil[partition]
 }
 
 // recordRejoins looks for processes that a table brings back.

@@ -524,7 +524,7 @@ func (a *assignmentDraft) stepTowardTargets() {
 	if isPlaced || a.reached[owner] == nil {
 		return
 	}
-	if a.machine.planner.damper.holds(a.partition, a.machine.now) && !a.members[owner].IsGivingAway() {
+	if a.machine.planner.damper.holdsReplicas(a.machine.now) && !a.members[owner].IsGivingAway() {
 		a.preferCurrentHoldersAsTargets()
 	}
 
@@ -598,6 +598,10 @@ func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool
 // best successor has caught up: one of the owner's workers may be blocked, and no node could then catch up from it. isHandoverWanted is
 // true even if the handover has to wait for a later table.
 func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandoverWanted bool) {
+	if a.machine.planner.damper.holdsOwner(a.partition, a.machine.now) && !a.members[owner].IsGivingAway() {
+		return false
+	}
+
 	mustHandOver := a.members[owner].IsGivingAway() && !slices.Contains(a.targetIDs, owner)
 	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
 		isWanted := s.Member == a.targetIDs[0] || mustHandOver && !a.members[s.Member].IsGivingAway()
