@@ -38,7 +38,7 @@ func (d *demo) printStatus() {
 			t.answers.Load(), t.refused.Load(), t.failed.Load(), t.reconnects.Load(), t.lostSessions.Load())
 	}
 
-	if !d.isClusterConverged() {
+	if !d.hasCommonTable() {
 		fmt.Fprintln(&page, "the nodes do not all hold the same table")
 	}
 	d.printLine("%s", strings.TrimSuffix(page.String(), "\n"))
@@ -235,11 +235,12 @@ func (d *demo) healNetwork(ctx context.Context) {
 	d.sides = nil
 	d.cutOrRestoreLinks(func(a, b *demoNode) bool { return false })
 	d.printLine("healed all links: %d partitions were served by more than one side; what nodes without a majority did is dropped", twice)
-	d.awaitAndPrintElapsed(ctx, start, "one table was in force on all, one owner for each partition", d.isClusterConverged)
+	d.awaitAndPrintElapsed(ctx, start, "one table was in force on all, one owner for each partition", d.hasCommonTable)
 	d.awaitAndPrintElapsed(ctx, start, "every partition had a copy, no running node was missing",
 		func() bool { return d.areAllPartitionsReplicated() && d.isNoRunningNodeMissing() })
 	d.printMissingNodes()
 	d.awaitAndPrintElapsed(ctx, start, "all bots were connected", d.areAllBotsConnected)
+	d.awaitAndPrintElapsed(ctx, start, "every node owned partitions again", d.isClusterConverged)
 	d.printChangesSince(before)
 }
 

@@ -152,11 +152,16 @@ func (d *demo) executeCommand(ctx context.Context, line string) (quit bool) {
 // effectTimeout is how long the demo waits for the effect of a command.
 const effectTimeout = 20 * time.Second
 
-// isClusterConverged reports whether all running nodes are ready and have the same table, which names exactly these nodes.
+// isClusterConverged reports whether the running nodes have a common table, in which each of them owns partitions.
 func (d *demo) isClusterConverged() bool {
+	return d.hasCommonTable() && haveSameTable(d.runningNodes(), func(n *demoNode) bool { return n.ownedPartitionCount() > 0 })
+}
+
+// hasCommonTable reports whether all running nodes are ready and have the same table, which names exactly these nodes.
+func (d *demo) hasCommonTable() bool {
 	return haveSameTable(d.runningNodes(), func(n *demoNode) bool {
 		isReady, _ := n.server.Ready()
-		return isReady && n.ownedPartitionCount() > 0
+		return isReady
 	})
 }
 
