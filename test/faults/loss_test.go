@@ -47,10 +47,10 @@ func TestLoss(t *testing.T) {
 				return w.heal(ctx)
 			})
 
-			often := most(changes, 10*time.Second)
+			often := most(movesBetweenNodes(changes), 10*time.Second)
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 			mustStay := percent <= 10 && tier.IsFull() // on a busy machine the delays add to those of TCP
-			if mustStay && len(often) > 0 || len(often) > 2 {
+			if mustStay && len(changes) > 0 || len(often) > 2 {
 				t.Errorf("too many owner changes in 10 s: %v", often)
 			}
 		})

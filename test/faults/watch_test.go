@@ -3,6 +3,7 @@
 package faults
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -45,6 +46,20 @@ func (w *world) watch(ctx context.Context, node string) (stop func() []change) {
 		done.Wait()
 		return all
 	}
+}
+
+// movesBetweenNodes leaves out the periods without an owner. A partition whose holders have all dropped out waits for one of them, and has
+// not moved if that is its last owner.
+func movesBetweenNodes(all []change) (moves []change) {
+	lastOwner := map[int]string{}
+	for _, c := range all {
+		c.from = cmp.Or(c.from, lastOwner[c.part])
+		lastOwner[c.part] = c.from
+		if c.to != "" && c.to != c.from {
+			moves = append(moves, c)
+		}
+	}
+	return moves
 }
 
 // history is the list of changes of one partition, in order.
