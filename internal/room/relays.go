@@ -44,6 +44,7 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 		hold = envelope.FlagHold | envelope.FlagMissed
 	}
 	if !m.isAttached {
+		r.rollCall.detachDroppedSockets(m.node)
 		r.markAttached(m)
 	}
 
@@ -270,7 +271,7 @@ func totalBytes(frames [][]byte) (size int) {
 // more, its relay has missed their removal, and is told to drop all its members.
 func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afterOffset uint64) {
 	if r.socketsByGateway.Get(node) == 0 {
-		r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
+		r.rollCall.sendEmpty(node)
 		return
 	}
 

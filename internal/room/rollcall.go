@@ -16,9 +16,10 @@ import (
 	"gamed/internal/shard/resend"
 )
 
-// rollCall makes a room and its relays agree on who is a member. They can disagree in two cases:
+// rollCall makes a room and its relays agree on who is a member. They can disagree in three cases:
 //   - The old owner died. Its copy had a join of which the gateway had not heard yet.
 //   - The link to a gateway's node broke with an Attach or Detach in flight.
+//   - A gateway was out of the table for a while, so the room has dropped its sockets.
 //
 // So the room tells each node with members' sockets who they are. The relay asks for members that it is missing, and removes those that are
 // not listed. For a member without a socket, the room queries the player's entity instead.
@@ -65,6 +66,23 @@ func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit b
 			}
 			r.Outbox.ToNode(n, r.relayMessageBuilderAfterFlush().RollCall(n, &roll))
 		}
+	}
+}
+
+// sendEmpty tells a node that none of its sockets belongs to a member.
+func (rc *rollCall) sendEmpty(node envelope.NodeID) {
+	r := rc.room
+	r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
+}
+
+// detachDroppedSockets is called before a socket on gateway is attached. If the stream then returns to a gateway that was out of the table,
+// its relay must first remove the sockets that the room has dropped. They would get pushes beyond their [stream.DetachPoint], and their
+// clients would lose the replay when they resume.
+func (rc *rollCall) detachDroppedSockets(gateway envelope.NodeID) {
+	isAnyoneSocketless := rc.socketless.IsSet() || rc.absent.IsSet()
+	wasDropped := func(m *member) bool { return m != nil && m.conn == 0 && m.node == gateway }
+	if isAnyoneSocketless && rc.room.socketsByGateway.Get(gateway) == 0 && slices.ContainsFunc(rc.room.members.order, wasDropped) {
+		rc.sendEmpty(gateway)
 	}
 }
 
