@@ -71,7 +71,7 @@ func (d *demo) killNode(ctx context.Context, n *demoNode, reason string) {
 
 // awaitAndReportFailover reports how the cluster changes after a node has ended.
 func (d *demo) awaitAndReportFailover(ctx context.Context, removed *demoNode, before clusterSnapshot, start time.Time) {
-	d.awaitAndPrintElapsed(ctx, start, fmt.Sprintf("a table without node %d was in force on all", removed.number), d.isClusterConverged)
+	d.awaitAndPrintElapsed(ctx, start, fmt.Sprintf("a table without node %d was in force on all", removed.number), d.hasCommonTable)
 	if takers := d.snapshotCluster(d.runningNodes()).describeNewOwners(before, removed.addrs.Node); takers != "" {
 		d.printLine("  its partitions went to: %s", takers)
 	}
