@@ -126,16 +126,24 @@ func powerCut(t *testing.T, kind, whom string) {
 	})
 }
 
-// awaitSaved waits until each node has written the changes that it has now, also those that are not durable.
+// awaitSaved waits until each node has written the changes that it has now, also those that are not durable. No durable call may run
+// meanwhile. A node with a ticking room always has unsaved changes, so its writes are counted: one may be under way, one may be left over
+// from a durable call, and the third takes all changes.
 func (s *stored) awaitSaved() (err error) {
 	for _, name := range s.nodes.Alive() {
+		totals := map[float64]bool{}
 		err = errors.Join(err, s.await(func() error {
-			var page string
-			if err := s.get(s.t.Context(), name, "/metrics", &page); err != nil {
+			unsaved, err := s.nodes.SumMetric(s.t.Context(), name, "gamed_store_unsaved", "")
+			if err != nil || unsaved == 0 {
 				return err
 			}
-			if !strings.Contains(page, "\ngamed_store_unsaved 0\n") {
-				return fmt.Errorf("node %s has unsaved changes", name)
+			written, err := s.nodes.SumMetric(s.t.Context(), name, "gamed_store_written_total", "")
+			if err != nil {
+				return err
+			}
+			totals[written] = true
+			if writes := len(totals) - 1; writes < 3 {
+				return fmt.Errorf("node %s has %v unsaved entities after %d writes", name, unsaved, writes)
 			}
 			return nil
 		}))
