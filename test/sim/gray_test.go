@@ -206,6 +206,27 @@ func TestSimGray_SlowDiskBesideJitter(t *testing.T) {
 	}
 }
 
+// An operator replaces a slow disk. What the others have observed of the old process must not count as a relapse of the new one.
+func TestSimGray_RestartEndsProbation(t *testing.T) {
+	seeds(t, 1, 10, func(w *world) {
+		w.buildCluster(3, 0, true, "files")
+		member := func() *shard.Member { return w.slots[0].machine.Table().MemberByName("n3") }
+		w.disks[2].files.SetSlow(800 * time.Millisecond)
+		if !w.run(25*time.Second, func() bool { return member().IsAiling }) {
+			w.fail("a node with a slow disk is not marked unhealthy after 25 s")
+		}
+
+		w.do("kill 3")
+		w.disks[2].files.SetSlow(0)
+		w.run(5*time.Second, nil)
+		w.do("start 3")
+		w.run(15*time.Second, nil)
+		if m := member(); m.Presence != shard.Up || m.IsAiling || m.AilingCount != 1 {
+			w.fail("the restarted member = %+v, want it up, healthy and without a relapse", *m)
+		}
+	})
+}
+
 // Gray faults overlap with crashes, restarts and drains. Then all nodes are repaired, and one becomes slow or crashes.
 func TestSimGray_RandomFaults(t *testing.T) {
 	seeds(t, 1, 2, func(w *world) {

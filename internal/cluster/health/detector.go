@@ -80,7 +80,7 @@ func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
 		}
 
 		observers++
-		isSlow := func(o Observation) bool { return o.Member == m.ID && o.SlowSeconds*100/windowSeconds > percent }
+		isSlow := func(o Observation) bool { return o.isAbout(m) && o.SlowSeconds*100/windowSeconds > percent }
 		if i := slices.IndexFunc(report.SlowPeers, isSlow); i >= 0 {
 			o := report.SlowPeers[i]
 			accounts = append(accounts, fmt.Sprintf("%d ms from %s (elsewhere %d ms)", o.Latency.Milliseconds(), neighbour.Node.Name,
@@ -102,7 +102,7 @@ func (v View) failsAlone(m *shard.Member) bool {
 // hasOnlyBadStore reports whether a member's store is the only one that fails or is slow.
 func (v View) hasOnlyBadStore(suspect *shard.Member) bool {
 	isAloneBehind := v.Reports[suspect.ID].StoreBehind > slowPercent
-	blamesStore := func(o Observation) bool { return o.Member == suspect.ID && o.HasSlowStore }
+	blamesStore := func(o Observation) bool { return o.isAbout(suspect) && o.HasSlowStore }
 	witnesses := 0
 	for _, m := range v.Members {
 		report := v.Reports[m.ID]

@@ -43,6 +43,13 @@ type Observation struct {
 	Baseline    time.Duration  `msgpack:"baseline"` // the median latency of the observer's other peers in that second
 
 	HasSlowStore bool `msgpack:"slow_store"` // for most of the Window, its store was much slower than every other that the observer knows
+
+	Boot uint64 `msgpack:"boot,omitempty"` // of the process that was observed; 0: the observer is of 0.3.0, and does not say
+}
+
+// isAbout reports whether o describes the member's current process. Observers report its previous one until their table has the new one.
+func (o Observation) isAbout(m *shard.Member) bool {
+	return o.Member == m.ID && (o.Boot == 0 || o.Boot == m.Node.Boot)
 }
 
 // Target is a peer to ping.
@@ -237,6 +244,7 @@ func (p *Pinger) HandleReply(now time.Duration, from shard.NodeID, sentAt, store
 func (p *Pinger) Observations() (list []Observation) {
 	for _, peer := range p.peers {
 		o := Observation{Member: peer.Member, SlowSeconds: peer.slow.count(windowSeconds), Latency: peer.latency, Baseline: peer.baseline}
+		o.Boot = peer.Node.Boot
 		o.HasSlowStore = peer.slowStore.count(windowSeconds)*100/windowSeconds > slowPercent
 		if o.SlowSeconds > 0 && len(list) < maxObservations {
 			list = append(list, o)
