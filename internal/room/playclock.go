@@ -28,6 +28,7 @@ type playClock struct {
 	endedUpTo  map[envelope.NodeID]uint64 // the room knows each node's closed sockets up to this number
 	sinceSaved int                        // probes since the clock was last replicated
 	late       lateCalls
+	lost       lostSockets
 	givenUp    int    // how many disconnected members the clock has stopped waiting for
 	tableTerm  uint64 // of the last table that was searched for partitions that start from the store
 
@@ -201,6 +202,7 @@ func (r *Entity) runClock(w *shard.Worker) {
 	now := r.clusterTime(w)
 	if r.members.awaited == 0 {
 		clock.PlayersAreBack(now)
+		clock.lost = nil
 	}
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 
@@ -423,6 +425,15 @@ func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 	}
 }
 
+// awaitMemberOfLostGateway is awaitMember for a member whose socket the room is about to drop.
+func (r *Entity) awaitMemberOfLostGateway(w *shard.Worker, m *member) {
+	r.awaitMember(w, m)
+	if r.clock != nil && m.attendance == awaited {
+		r.clock.lost.add(m.node, m.conn)
+		r.dirty |= dirtyClock
+	}
+}
+
 // markPresent records that a member has resumed its session.
 func (r *Entity) markPresent(w *shard.Worker, m *member) {
 	wasAwaited := m.attendance == awaited
@@ -542,10 +553,11 @@ type storedClock struct {
 	TableTerm      uint64          `msgpack:"table_term"`
 	AnnouncedSince int64           `msgpack:"announced_since"` // Unix nanoseconds; 0: see playClock
 	GivenUp        int             `msgpack:"given_up,omitempty"`
+	LostSockets    []byte          `msgpack:"lost_sockets,omitempty"` // socketRanges, encoded by envelope.AppendItem
 }
 
 func (c *playClock) encode() []byte {
-	stored := storedClock{Clock: c.Record(), TableTerm: c.tableTerm, GivenUp: c.givenUp}
+	stored := storedClock{Clock: c.Record(), TableTerm: c.tableTerm, GivenUp: c.givenUp, LostSockets: c.lost.encode()}
 	if !c.announcedSince.IsZero() {
 		stored.AnnouncedSince = c.announcedSince.UnixNano()
 	}
@@ -566,10 +578,8 @@ func (r *Entity) restoreClock(w *shard.Worker, section []byte) {
 		r.deps.Log.Error("dropped corrupt countdowns during restore", "key", r.Key, "err", err)
 	}
 
-	for _, m := range r.members.order { // a room may move while it waits for players, for example back to a node that has restarted
-		if clock.IsAwaitingPlayers() && m != nil && !m.isAttached {
-			r.members.setAttendance(m, awaited)
-		}
+	if clock.IsAwaitingPlayers() { // a room may move meanwhile, for example back to a node that has restarted
+		r.restoreAwaitedMembers(stored.LostSockets)
 	}
 
 	clock.givenUp = stored.GivenUp
@@ -578,6 +588,21 @@ func (r *Entity) restoreClock(w *shard.Worker, section []byte) {
 	}
 	if stored.AnnouncedSince != 0 {
 		clock.announcedSince = time.Unix(0, stored.AnnouncedSince)
+	}
+}
+
+// restoreAwaitedMembers finds the members for whom the last owner waited. OnTableChanged adds those whose gateway is still gone.
+func (r *Entity) restoreAwaitedMembers(encodedLostSockets []byte) {
+	var err error
+	if r.clock.lost, err = envelope.Items[socketRange](encodedLostSockets); err != nil {
+		r.deps.Log.Error("dropped a corrupt list of lost sockets during restore", "key", r.Key, "err", err)
+	}
+
+	table := r.deps.Replica.Router.Table()
+	for _, m := range r.members.order {
+		if m != nil && (!m.isAttached || r.clock.lost.has(m.node, m.conn) && table.Has(m.node)) {
+			r.members.setAttendance(m, awaited)
+		}
 	}
 }
 

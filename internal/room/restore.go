@@ -134,10 +134,10 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 		r.receipts.forget(n)
 		for _, m := range sched.Range(r.members.byName) {
 			if m.isAttached && m.node == n {
+				r.awaitMemberOfLostGateway(w, m)
 				m.isAttached = false
 				m.conn = 0
 				m.detachPoint = r.stream.DetachPoint()
-				r.awaitMember(w, m)
 			}
 		}
 	}

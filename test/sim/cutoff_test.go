@@ -191,3 +191,37 @@ func TestSimCutOff_WaitForPlayersSurvivesMove(t *testing.T) {
 		w.callAll("bid", nil, ann)
 	})
 }
+
+// Ann's gateway freezes, and returns as the same process. While she is still reconnecting, the room moves to that node or to the third.
+func TestSimCutOff_WaitForPlayersSurvivesThawAndMove(t *testing.T) {
+	for name, isCloseLost := range map[string]bool{"the gateway sees her close": false, "her close is lost": true} {
+		for i := range 2 {
+			t.Run(fmt.Sprint(name, " ", i), func(t *testing.T) {
+				seeds(t, 1, 20, func(w *world) { w.bidAfterThawAndMove(i, isCloseLost) })
+			})
+		}
+	}
+}
+
+func (w *world) bidAfterThawAndMove(gatewayIndex int, isCloseLost bool) {
+	ann, _ := w.startAuction()
+	roomOwner := ann.conn.node
+	gateway := w.nodesExcept(roomOwner)[gatewayIndex]
+	ann.disconnect(0)
+	ann.connect(gateway)
+	w.callAll("open", nil, ann)
+	w.run(300*time.Millisecond, nil)
+
+	w.do("pause " + gateway.id.Name[1:] + " 6s")
+	if !isCloseLost {
+		ann.conn.hangUp()
+	}
+	ann.conn, ann.retryAt = nil, w.now()+16*time.Second
+	w.run(8*time.Second, nil)
+
+	w.do("move " + roomOwner.id.Name[1:])
+	if !w.run(4*time.Second, func() bool { return w.ownerOf(envelope.RoomKey(auctionTopic)) != roomOwner }) {
+		w.fail("the room has not moved")
+	}
+	w.callAll("bid", nil, ann)
+}
