@@ -48,18 +48,27 @@ func (w *world) nodesExcept(n *node) []*node {
 	return slices.Delete(slices.Clone(w.slots), n.slot, n.slot+1)
 }
 
-// pipeline makes the clients chat and deposit for the duration d, with up to 8 calls in flight each. A client pauses while another is
-// far behind it, because a room replays only stream.MaxPushes. The rest of that history is for the calls in flight.
+// pipeline makes the clients chat and deposit for the duration d, with up to 8 calls in flight each. They pause before one of them
+// could fall further behind than the stream.MaxPushes that a room replays.
 func (w *world) pipeline(clients []*client, d time.Duration) {
 	w.run(d, func() bool {
 		c := clients[w.rnd.IntN(len(clients))]
-		isFarBehind := func(other *client) bool { return other.offset+uint64(stream.MaxPushes.Value()/3) < c.offset }
-		if len(c.open) < 8 && !slices.ContainsFunc(clients, isFarBehind) {
+		if len(c.open) < 8 && possibleBacklog(clients) < stream.MaxPushes.Value()-len(clients) { // a reply may overtake its push
 			c.say()
 			c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
 		}
 		return false
 	})
+}
+
+// possibleBacklog returns how many pushes the slowest client lacks if each open call causes one more.
+func possibleBacklog(clients []*client) int {
+	oldest, newest, open := clients[0].offset, clients[0].offset, 0
+	for _, c := range clients {
+		oldest, newest = min(oldest, c.offset), max(newest, c.offset)
+		open += len(c.open)
+	}
+	return int(newest-oldest) + open
 }
 
 // checkUndisturbed fails the run if a client had to reconnect, to retry a call or to reload the lobby.
