@@ -209,6 +209,7 @@ func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			seeds(t, 1, 20, func(w *world) {
 				w.newDrill("memory")
+				w.awaitFullMesh()
 				roomOwner := w.ownerOf(envelope.RoomKey(namedRoom(0)))
 				others := w.nodesExcept(roomOwner)
 				owner, gateway := others[0], others[1]

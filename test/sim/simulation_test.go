@@ -116,6 +116,16 @@ func (w *world) buildCluster(nodes, copies int, quorum bool, kind string) {
 	w.settle()
 }
 
+// awaitFullMesh waits for a link between every two nodes. A new cluster may settle with only the links to its leader.
+func (w *world) awaitFullMesh() {
+	lacksLink := func(n *node) bool {
+		return slices.ContainsFunc(w.nodesExcept(n), func(o *node) bool { return n.Link(o.id) == 0 })
+	}
+	if !w.run(10*time.Second, func() bool { return !slices.ContainsFunc(w.slots, lacksLink) }) {
+		w.fail("two nodes have no link after 10 s")
+	}
+}
+
 func (w *world) addNode() *node {
 	slot := len(w.slots)
 	w.slots = append(w.slots, nil)
