@@ -4,7 +4,6 @@ VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null)
 FUZZTIME ?= 2000x
 MINUTES  ?= 10
 CASES    ?= quorum_files|shows_new_postgres|shows_mixed_files
-BENCH    ?= .
 RUNS     ?= 3
 RELEASER := v2.17.0
 LINT     := v2.15.0
