@@ -27,8 +27,8 @@ import (
 // The versions of the protocol between nodes that this build supports. Each release has its own, WireMax, and also speaks that of its
 // predecessor, WireMin. So nodes that are two releases apart have none in common.
 const (
-	WireMin = 5
-	WireMax = 6
+	WireMin = 6
+	WireMax = 7
 )
 
 // Policies for network partitions.

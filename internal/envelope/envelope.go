@@ -34,8 +34,7 @@ func (n NodeID) String() string { return fmt.Sprintf("%s/%08x", n.Name, n.Boot>>
 
 // Flags are the boolean fields of an envelope. Each has a bit of its own. The bits are on the wire, and none is ever reused.
 //
-// A node ignores the flags that it does not know. But 0.3.0 closes the link at bit 32 or higher, so those must wait until it is no longer
-// the predecessor.
+// A node ignores the flags that it does not know.
 type Flags uint64
 
 // The flags, and the kinds that have them.

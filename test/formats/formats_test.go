@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -59,18 +58,14 @@ func TestFormats_OnlyGrow(t *testing.T) {
 	report(t, was.breaksIn(is, compareFacts))
 }
 
-// checkFlags checks that each flag of an envelope has its own bit, and that the predecessor can decode it.
+// checkFlags checks that each flag of an envelope has its own bit.
 func checkFlags(t *testing.T, s schema) {
 	var taken uint64
-	if cluster.WireMin == 5 { // 0.3.0 closes the link at a 33rd flag
-		taken = math.MaxUint32 << 32
-	}
-
 	for id, facts := range s {
 		if strings.HasPrefix(id.goName, "envelope.Flag") {
 			bit, err := strconv.ParseUint(strings.TrimPrefix(facts[0], "= "), 10, 64)
 			if err != nil || taken&bit != 0 {
-				t.Errorf("%v %s: another flag has this bit, or the predecessor rejects it", id, facts[0])
+				t.Errorf("%v %s: another flag has this bit", id, facts[0])
 			}
 			taken |= bit
 		}
