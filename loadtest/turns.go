@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
 )
@@ -33,31 +32,6 @@ func (p *Player) Turns(ctx context.Context) iter.Seq[context.Context] {
 					return false
 				}
 			}
-		})
-	}
-}
-
-// TurnsAt is Turns for a player with a fixed schedule. Turn i is due times[i] after the stages of --stages began; the times must be sorted.
-// The rates of the stages do not matter, and their end does not end the loop. It ends early only on an interrupt, or when it is still
-// running a minute after the last stage.
-func (p *Player) TurnsAt(ctx context.Context, times []time.Duration) iter.Seq2[int, context.Context] {
-	return func(yield func(int, context.Context) bool) {
-		p.runLoop(ctx, func(ctx context.Context) bool {
-			c := p.run.crowd
-			schedule := c.Meter.NewPlayer(nil)
-			for i, at := range times {
-				due := c.PlayStart.Add(at)
-				if !schedule.Wait(ctx, c.Load.Stop, due) {
-					if ctx.Err() != nil {
-						p.Fail(string(check.Stalled), "its script was cut off after %d of %d turns", i, len(times))
-					}
-					return true
-				}
-				if !yield(i, context.WithValue(ctx, turnKey{}, newTurn(schedule, due))) {
-					return false
-				}
-			}
-			return true
 		})
 	}
 }

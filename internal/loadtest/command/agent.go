@@ -28,7 +28,7 @@ const (
 
 func (p Program) newAgentCommand(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{Use: "agent", Short: "Generate load for a test that lists this machine in --agents", Args: cobra.NoArgs,
-		Long: `Starts generators for a load test on another machine. They read keys, tokens, certificates and recordings from this machine,
+		Long: `Starts generators for a load test on another machine. They read keys, tokens, certificates and other files from this machine,
 at the paths of that command line. The connection is not encrypted: use a private network.`}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` to listen at; beyond loopback it needs --agent-key-file")
 	keyFile := cmd.Flags().String("agent-key-file", "", "accept only a load test that has the secret in this `FILE`")

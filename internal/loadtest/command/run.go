@@ -45,9 +45,6 @@ type Program struct {
 	Scenarios []Scenario
 
 	HasPayloadFlag bool // the scenarios can vary the size of their calls
-
-	// Commands returns further commands; it may be nil. They must end when stop is closed.
-	Commands func(stop <-chan struct{}) []*cobra.Command
 }
 
 // Command returns the entry in the server's command tree. It passes its arguments to Main, which has its own flags, signals and exit codes.
@@ -80,9 +77,6 @@ func (p Program) Main(args []string) int {
 func (p Program) Run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stderr io.Writer) int {
 	root := p.newRootCommand(args, stdout, stderr, func(ctx context.Context, o *options) error { return o.playAndReport(ctx, args, stop) })
 	root.AddCommand(newCompareCommand(stdout), p.newAgentCommand(stop, stdout, stderr), p.newGeneratorCommand(stderr))
-	if p.Commands != nil {
-		root.AddCommand(p.Commands(stop)...)
-	}
 
 	checkCommandNames(root)
 	err := root.ExecuteContext(ctx)

@@ -20,8 +20,7 @@ type Site = crowd.Site
 
 // All returns the scenarios in the order of the help.
 func All() []command.Scenario {
-	return []command.Scenario{Show(), Bank(), Chat(), Duel(), Odds(), Echo(), Surge(), ConnectStorm(), Idle(), SlowClients(), Churn(),
-		Replay()}
+	return []command.Scenario{Show(), Bank(), Chat(), Duel(), Odds(), Echo(), Surge(), ConnectStorm(), Idle(), SlowClients(), Churn()}
 }
 
 func reportViolation(p *loadtest.Player, kind check.Kind, format string, args ...any) {

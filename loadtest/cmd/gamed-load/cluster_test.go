@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,11 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"gamed/client"
 	"gamed/internal/config"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/part"
 	"gamed/internal/show/demo"
 )
 
@@ -90,50 +87,6 @@ func TestAgents_ShareRate(t *testing.T) {
 	}
 	if code, _, errs := load(t, nil, strings.Fields(line)...); code != command.ExitConnect || !strings.Contains(errs, "--agent-key-file") {
 		t.Errorf("without the key: exit code = %d, want ExitConnect and a hint at --agent-key-file: %s", code, errs)
-	}
-}
-
-func TestRecordAndReplay(t *testing.T) {
-	t.Parallel()
-	node := start(t, nil)
-	file := write(t, "")
-	proxy, end := serve(t, "record", file, "--addr", node)
-
-	ann, err := client.Dial(t.Context(), []string{proxy}, client.Options{Name: "ann"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ann.Abort()
-
-	for _, event := range []string{"deposit", "withdraw"} {
-		if _, err := ann.Call(t.Context(), "bank:", event, part.NewMap().Int("amount", 5)); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	bob, err := net.Dial("tcp", proxy)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer bob.Close()
-
-	_ = bob.SetDeadline(time.Now().Add(time.Minute))
-	fmt.Fprint(bob, `[1,{"v":1,"name":"bob"}]`+"\n"+`[3,1,"echo:","say",{"from":"$player"}]`+"\n")
-	for lines := bufio.NewScanner(bob); lines.Scan(); {
-		if strings.HasPrefix(lines.Text(), "[4") {
-			break
-		}
-	}
-
-	end()
-	if r := exact(t, "replay "+file+" --players 6 --generators 2 --addr "+node); r.Codes["ok"] != 9 || r.Calls != 9 {
-		t.Errorf("reply codes = %v, want 9 ok (3 calls, replayed 3 times)", r.Codes)
-	}
-
-	file = write(t, `{"topic":"bank:","event":"withdraw","payload":{"amount":5},"expect":"ok"}`)
-	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != command.ExitBroken ||
-		!strings.Contains(out, "call_refused: 2") {
-		t.Errorf("exit code = %d, want ExitBroken and 2 rejected calls: %s", code, out)
 	}
 }
 

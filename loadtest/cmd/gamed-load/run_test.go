@@ -93,8 +93,6 @@ func TestScenarios(t *testing.T) {
 		switch s.Name {
 		case "show":
 			args = append(args, "--questions", "1", "--seconds", "0.5")
-		case "replay":
-			args = append(args, write(t, `{"topic":"bank:","event":"balance"}`))
 		case "churn":
 			args = append(args, "--addr", addr, "--every", "200ms") // churn needs two addresses
 			fallthrough
@@ -163,7 +161,7 @@ func TestExitCodes(t *testing.T) {
 			command.ExitInterrupted, "verdict    INTERRUPTED"},
 		"generators find nobody": {nil, "bank --generators 2 --addr 127.0.0.1:1", command.ExitConnect, "cannot connect to 127.0.0.1:1"},
 		"agent without a key":    {nil, "agent --listen 0.0.0.0:0", command.ExitUsage, "--agent-key-file"},
-		"no recording":           {nil, "replay " + file, command.ExitUsage, "line 1"},
+		"no saved checks":        {nil, "verify " + file, command.ExitUsage, "line 1"},
 		"no such scenario":       {nil, "dance", command.ExitUsage, "dance"},
 		"no such flag":           {nil, "show --nonsense", command.ExitUsage, "nonsense"},
 		"no such binary":         {nil, "show --gamed /nonexistent/gamed", command.ExitUsage, "/nonexistent/gamed"},
