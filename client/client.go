@@ -185,13 +185,6 @@ func (c *Client) Connected() bool {
 	return c.link != nil
 }
 
-// Seen returns the offset of the last push that the client got in a topic, 0 when there was none.
-func (c *Client) Seen(topic string) uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.seen.lastOffset(topic)
-}
-
 // Stats are counters since Dial.
 type Stats struct {
 	Connects   uint64 // WELCOMEs received
