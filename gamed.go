@@ -24,9 +24,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/cli/catalog"
 	"gamed/internal/listener"
-	"gamed/internal/loadtest/command"
 	"gamed/internal/node"
-	"gamed/loadtest"
 	"gamed/protocol"
 )
 
@@ -42,12 +40,8 @@ type Options struct {
 	// main module, or else gamed's release. Nodes report it after that release, as in "0.4.0 (build 1.7.2)".
 	Version string
 
-	// Extensions add games together with their routes and commands. Package show is one.
+	// Extensions add games, routes and commands. show.New adds quiz shows, and loadcmd.New adds a load test of your games.
 	Extensions []Extension
-
-	// Scenarios are load tests of the games. If there are any, [MainWith] adds the load command. Package loadtest explains how to write
-	// one.
-	Scenarios []loadtest.Scenario
 
 	// Commands are additional subcommands for [MainWith].
 	Commands []Command
@@ -114,29 +108,12 @@ func (o Options) toCLIProgram() cli.Program {
 }
 
 func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
-	if len(o.Scenarios) > 0 {
-		root.AddCommand(newLoadCommand(root.Name()+" load", o.Scenarios))
-	}
-
 	for _, c := range o.Commands {
 		if taken, _, _ := root.Find([]string{c.Name}); taken != root {
 			panic("gamed: there is a command " + c.Name + " already: choose another name")
 		}
 		root.AddCommand(&cobra.Command{Use: c.Name, Short: c.Help, DisableFlagParsing: true, RunE: e.Interruptible(c.Run)})
 	}
-}
-
-func newLoadCommand(name string, scenarios []loadtest.Scenario) *cobra.Command {
-	program := command.Program{Name: name,
-		Example: `  PROGRAM --players 2000 --fault '5s:kill n2; 10s:start n2'   # three nodes of this program; one dies and comes back
-  PROGRAM --stages '30s:0-5000, 2m:5000' --html report.html   # up to 5,000 turns a second, and a page with charts
-  PROGRAM --addr 10.0.0.1:7300 --max-p99 50ms                 # a cluster that is running; exit code 1 when it is slower
-  PROGRAM --compose PROJECT --save-checks checks.jsonl        # the containers of docker compose up
-  PROGRAM verify checks.jsonl --compose PROJECT               # later: is everything still there?`}
-	for _, s := range scenarios {
-		program.Scenarios = append(program.Scenarios, command.ScenarioOf(s))
-	}
-	return program.Command()
 }
 
 var errBadToken = errors.New("the token is not accepted")

@@ -8,6 +8,7 @@ import (
 	"gamed/game"
 	"gamed/games/bank"
 	"gamed/loadtest"
+	"gamed/loadtest/loadcmd"
 )
 
 // A server whose command "load deposits" checks that each deposit counts once.
@@ -27,8 +28,6 @@ func ExampleScenario() { //nolint:testableexamples // it ends the process
 		return p.Verify(ctx, "bank:", "balance", nil, want)
 	}
 
-	gamed.MainWith(gamed.Options{
-		Games:     []game.Game{bank.Game()},
-		Scenarios: []loadtest.Scenario{{Name: "deposits", Play: play, Players: 100, Stages: "30s:500"}},
-	})
+	deposits := loadtest.Scenario{Name: "deposits", Play: play, Players: 100, Stages: "30s:500"}
+	gamed.MainWith(gamed.Options{Games: []game.Game{bank.Game()}, Extensions: []gamed.Extension{loadcmd.New(deposits)}})
 }

@@ -14,7 +14,7 @@
 //		return p.Verify(ctx, "bank:", "balance", nil, want)
 //	}
 //
-// Add it to gamed.Options.Scenarios, and your server gets a load command. The command starts nodes or finds a running cluster, runs the
+// Pass it to [gamed/loadtest/loadcmd.New], which gives your server a load command. That starts nodes or finds a running cluster, runs the
 // function once for each player, injects the faults, and writes the report. See docs/guides/load-test.md.
 //
 // # Three phases

@@ -11,7 +11,7 @@ import (
 
 	"gamed"
 	"gamed/game"
-	"gamed/loadtest"
+	"gamed/loadtest/loadcmd"
 	"gamed/protocol"
 )
 
@@ -69,7 +69,7 @@ var quiz = game.Game{
 }
 
 func main() {
-	gamed.MainWith(gamed.Options{Games: []game.Game{quiz}, Scenarios: []loadtest.Scenario{crowd}})
+	gamed.MainWith(gamed.Options{Games: []game.Game{quiz}, Extensions: []gamed.Extension{loadcmd.New(crowd)}})
 }
 
 type phase string

@@ -66,7 +66,7 @@ var homes = map[string]struct {
 	"github.com/vmihailenco/msgpack": {[]string{"protocol/payload", "internal/envelope", "games"},
 		"malicious input can crash it, so input is validated first"},
 	"github.com/spf13/cobra": {[]string{"internal/cli", "internal/show/demo", "show", ".", "internal/loadtest/command",
-		"loadtest/cmd", "test/reference"},
+		"loadtest/cmd", "loadtest/loadcmd", "test/reference"},
 		"packages are used by tests and other programs, which have no command line"},
 	"golang.org/x/time":           {nil, "the rate limiter is internal/base/limit"},
 	"github.com/cenkalti/backoff": {nil, "the backoff is internal/base/retry"},

@@ -14,7 +14,7 @@ var publicPackages = []string{
 	".", "show", "game", "game/gametest",
 	"games", "games/bank", "games/cards", "games/chat", "games/duel", "games/echo", "games/odds", "games/quizzes", "games/trivia",
 	"client", "sdk/js", "protocol", "protocol/delta", "protocol/payload",
-	"loadtest", "cmd/gamed", "loadtest/cmd/gamed-load",
+	"loadtest", "loadtest/loadcmd", "cmd/gamed", "loadtest/cmd/gamed-load",
 }
 
 func TestPublicPackages_AreListed(t *testing.T) {
@@ -161,5 +161,31 @@ func TestClient_ImportsNothingOfTheServer(t *testing.T) {
 				t.Errorf("%s imports %s, but the Go client may depend only on %v", files[0], imported, allowed)
 			}
 		}
+	}
+}
+
+// A server without scenarios, such as README's button, must not link the load tool, not even through another package.
+func TestButton_LinksNoLoadTool(t *testing.T) {
+	pkgs := parse(t, root)
+	linked := []string{"examples/button"}
+	for i := 0; i < len(linked); i++ {
+		for imported, files := range pkgs[linked[i]].imports {
+			target, isOurs := strings.CutPrefix(imported, module+"/")
+			if imported == module {
+				target, isOurs = ".", true
+			}
+
+			switch {
+			case !isOurs || slices.Contains(linked, target):
+			case isInAny([]string{"loadtest", "internal/loadtest"}, target):
+				t.Errorf("%s imports %s, so every server links the load tool: only loadtest/loadcmd may bring it in", files[0], imported)
+			default:
+				linked = append(linked, target)
+			}
+		}
+	}
+
+	if !slices.Contains(linked, "internal/node") {
+		t.Errorf("the button links %v, want a whole server", linked)
 	}
 }
