@@ -63,9 +63,26 @@ go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
 		tidyModule(cmd.Context(), e, dir)
 		fmt.Fprintf(e.Stdout, "Updated gamed from %s to %s. Read %s, and run go test.\n",
 			cmp.Or(old.Version, "an unknown version"), next.Version, filepath.Join(target, "CHANGELOG.md"))
+		fmt.Fprint(e.Stdout, adviseOnScenarios(dir))
 		return nil
 	})
 	return cmd
+}
+
+// scenariosOption matches what "gamed new" wrote into main.go until 0.4.0.
+var scenariosOption = regexp.MustCompile(`\bScenarios:\s*\[\]loadtest\.Scenario\{([\w., ]*)\}`)
+
+// adviseOnScenarios returns the edit that a module's main.go needs if it still sets Options.Scenarios, or else "". The compiler would only
+// report an unknown field.
+func adviseOnScenarios(dir string) string {
+	file := filepath.Join(dir, "main.go")
+	text, _ := os.ReadFile(file) // a module without this file needs no advice
+	found := scenariosOption.FindSubmatch(text)
+	if found == nil {
+		return ""
+	}
+	return fmt.Sprintf("In %s, import the package loadtest/loadcmd instead of loadtest, and replace\n  %s\nwith\n"+
+		"  Extensions: []gamed.Extension{loadcmd.New(%s)}\n", file, found[0], found[1])
 }
 
 // moduleEdits returns the module's own files that an update changes.

@@ -77,6 +77,19 @@ func TestUpdate_KeepsWhatNoChecksumCovers(t *testing.T) {
 	}
 }
 
+func TestUpdate_AdvisesOnScenariosOption(t *testing.T) {
+	for options, want := range map[string]string{
+		"Scenarios: []loadtest.Scenario{Race, Duel}":       "Extensions: []gamed.Extension{loadcmd.New(Race, Duel)}",
+		"Extensions: []gamed.Extension{loadcmd.New(Race)}": "",
+	} {
+		dir := t.TempDir()
+		testkit.Must(t, fileSet{"main.go": "func main() { gamed.MainWith(gamed.Options{" + options + "}) }"}.writeTo(dir))
+		if got := adviseOnScenarios(dir); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("advice for %s = %q, want %q", options, got, want)
+		}
+	}
+}
+
 func TestVersionInChangelog_MarksUnreleasedChanges(t *testing.T) {
 	for changelog, want := range map[string]string{
 		"\n## 0.2.0\n## 0.1.0\n":      "v0.2.0",
