@@ -23,16 +23,13 @@ type resource struct {
 }
 
 // listResources returns what the soak samples on the survivor.
-func (s *showSoak) listResources(isMixed bool) []*resource {
+func (s *showSoak) listResources() []*resource {
 	metric := func(name string) func(context.Context) (float64, error) {
 		return func(ctx context.Context) (float64, error) { return s.nodes.SumMetric(ctx, survivor, name, "") }
 	}
 
 	// A node remembers rounds and closed sockets for 10 minutes.
 	heap := &resource{name: "heap MiB", read: s.readLiveHeap, warmUp: 11 * time.Minute, tolerance: 2, profile: "heap"}
-	if isMixed {
-		heap.tolerance += 3 // a player whose show has finished on a node of 0.3.0 stays in memory
-	}
 	if s.db == nil {
 		heap.tolerance += 3 // the file store's cache fills slowly
 	}

@@ -52,7 +52,7 @@ func soakShows(t *testing.T, kind, old, next string, isOver func(time.Time) bool
 	s.start(t, kind, 3, 0, nil)
 	s.must(s.restart(t.Context(), survivor))
 	s.must(s.whole(t.Context(), time.Now()))
-	s.resources = s.listResources(old != next)
+	s.resources = s.listResources()
 
 	chat, err := scenario.PlayChat(t.Context(), s.site(6, 0, s.run), 3, 0)
 	testkit.Exact(t, chat, err)
