@@ -9,8 +9,9 @@ import (
 
 	"gamed/internal/base/limit"
 	"gamed/internal/base/sched"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 const (
@@ -299,7 +300,7 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 
 	c.limiter.recordSend(now)
 	c.queueFrame(l, func(dst []byte) []byte {
-		return protocol.AppendCall(dst, call.ref, call.topic, call.event, call.payload)
+		return wire.AppendCall(dst, call.ref, call.topic, call.event, call.payload)
 	})
 	if call.origin == byCast {
 		return
@@ -363,7 +364,7 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 
 func parseRefusal(status protocol.Code, payload []byte) *Error {
 	e := &Error{Code: status}
-	if f, ok := protocol.ParseFailure(payload); ok {
+	if f, ok := wire.ParseFailure(payload); ok {
 		e.Message = f.Message
 		e.HasRetry = f.HasRetry
 		e.Retry = time.Duration(min(max(f.RetryMS, 0), maxRetryDelay.Milliseconds())) * time.Millisecond
@@ -406,7 +407,7 @@ type rateLimiter struct {
 	epoch  time.Time // the zero of the bucket's clock: the time of its first use
 }
 
-func (r *rateLimiter) setLimits(limits protocol.Limits) {
+func (r *rateLimiter) setLimits(limits wire.Limits) {
 	r.rate = limit.PerSecond(int(limits.Rate), int(limits.Burst/2))
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -25,7 +26,7 @@ func flooded(t *testing.T, f func(c *Client)) (c *Client, p *peer) {
 
 	var pushes []byte
 	for i := range uint64(20) {
-		pushes = protocol.AppendPush(pushes, "chat:x", i+1, "said", nil)
+		pushes = wire.AppendPush(pushes, "chat:x", i+1, "said", nil)
 	}
 	go p.conn.Write(pushes) // a pipe has no buffer, so this blocks if the client stops reading
 	synctest.Wait()
@@ -97,16 +98,16 @@ func TestTokens_RenewedOnExpiry(t *testing.T) {
 			t.Fatalf("first HELLO = %+v, want token 1", h)
 		}
 
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
 		p = s.accept()
 		if h := p.welcome("s1", false); h.Token != "token 2" || h.Attempt != 2 {
 			t.Fatalf("second HELLO = %+v, want token 2 and attempt 2", h)
 		}
 
 		c := <-got
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeDraining}))
 		p = s.accept()
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
 		within(t, "the client did not close although its token stays expired", c.Done())
 	})
 }

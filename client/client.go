@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/base/address"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // byeTimeout is how long Close waits until the server has received the BYE.
@@ -43,7 +43,7 @@ type Client struct {
 	mu            sync.Mutex // guards the fields below; nothing blocks while holding it
 	link          *link      // the connection; nil between connections
 	lastConnError error      // why the last connection or attempt failed; nil while there is a connection
-	welcome       protocol.Welcome
+	welcome       wire.Welcome
 	ref           uint64     // the highest ref that was sent
 	helloCount    uint64     // number of HELLOs sent
 	token         string     // the token in the last HELLO
@@ -126,7 +126,7 @@ func (c *Client) Close() error {
 	if !c.isClosing {
 		c.isClosing = true
 		if c.link != nil {
-			c.queueFrame(c.link, protocol.AppendBye)
+			c.queueFrame(c.link, wire.AppendBye)
 			_ = c.link.conn.SetReadDeadline(time.Now().Add(byeTimeout))
 		} else {
 			c.cancel()
@@ -172,7 +172,7 @@ func (c *Client) Token() string {
 	return c.token
 }
 
-func (c *Client) lastWelcome() protocol.Welcome {
+func (c *Client) lastWelcome() wire.Welcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.welcome

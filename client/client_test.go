@@ -11,6 +11,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -40,7 +41,7 @@ func TestCallReplyAndBye(t *testing.T) {
 		}
 
 		go func() {
-			if kind, _ := protocol.FrameKind(p.read()); kind != protocol.KindBye {
+			if kind, _ := wire.FrameKind(p.read()); kind != wire.KindBye {
 				t.Errorf("frame kind = %d, want BYE", kind)
 			}
 			p.conn.Close()
@@ -89,7 +90,7 @@ func TestCall_ErrorCarriesCode(t *testing.T) {
 
 		for _, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeBusy, protocol.CodeInternal} {
 			r := goCall(t.Context(), c, "x")
-			p.send(protocol.AppendReplyError(nil, p.call().Ref, code, "because", 70))
+			p.send(wire.AppendReplyError(nil, p.call().Ref, code, "because", 70))
 			err := (<-r).err
 			wantCode(t, err, code)
 			e, _ := errors.AsType[*Error](err)
@@ -176,13 +177,13 @@ func TestClient_ConcurrentCallers(t *testing.T) {
 		got := dial(t, Options{Dialer: dialer}, s.addr)
 		p := s.accept()
 		p.hello()
-		p.send(protocol.AppendWelcome(nil, protocol.Welcome{Player: "ann", Session: "s1", Limits: protocol.Limits{Outstanding: 4}})) // no rate
+		p.send(wire.AppendWelcome(nil, wire.Welcome{Player: "ann", Session: "s1", Limits: wire.Limits{Outstanding: 4}})) // no rate
 		c := <-got
 		defer c.Abort()
 
 		go func() {
 			for b := range p.frames {
-				if call, ok := protocol.ParseCall(b); ok {
+				if call, ok := wire.ParseCall(b); ok {
 					p.ok(call.Ref, call.Payload)
 				}
 			}
@@ -192,7 +193,7 @@ func TestClient_ConcurrentCallers(t *testing.T) {
 		for i := range 16 {
 			wg.Go(func() {
 				for j := range 50 {
-					want := protocol.AppendUint(nil, uint64(i*1000+j))
+					want := wire.AppendUint(nil, uint64(i*1000+j))
 					r, err := c.Call(t.Context(), "echo:", "n", part.Payload(want))
 					if err != nil || !bytes.Equal(r, want) {
 						t.Errorf("Call(%x) = %x, %v; want the same payload", want, r, err)
@@ -273,7 +274,7 @@ func TestDialErrors(t *testing.T) {
 			t.Fatalf("HELLO = %+v, want the token and no name", h)
 		}
 
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, Reason: "yesterday", RetryMS: -1}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeExpiredToken, Reason: "yesterday", RetryMS: -1}))
 		err := <-done
 		wantCode(t, err, protocol.CodeExpiredToken)
 	})

@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // serverClock estimates the offset between the server's clock and the local one. Each PING carries the time at which it was sent, and its
@@ -28,14 +28,14 @@ func (c *Client) sendPing(l *link) {
 		c.clock.start = time.Now()
 	}
 	c.limiter.recordSend(time.Now())
-	t := protocol.AppendUint(nil, uint64(time.Since(c.clock.start)))
-	c.queueFrame(l, func(dst []byte) []byte { return protocol.AppendPing(dst, t) })
+	t := wire.AppendUint(nil, uint64(time.Since(c.clock.start)))
+	c.queueFrame(l, func(dst []byte) []byte { return wire.AppendPing(dst, t) })
 }
 
 // updateFromPong updates the latency and the clock offset from a PONG. pingPayload holds the time at which the PING was sent. serverMS is
 // the server's time in ms since 1970 (0: unknown), which it read between the sending of the PING and the arrival of the PONG.
 func (c *serverClock) updateFromPong(pingPayload []byte, serverMS int64) {
-	cursor := protocol.NewCursor(pingPayload)
+	cursor := wire.NewCursor(pingPayload)
 	n, ok := cursor.Uint()
 	since := time.Since(c.start)
 	if !ok || n > uint64(since) {

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/base/retry"
 	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -176,22 +177,22 @@ func (c *Client) login(l *link, token string) error {
 		}
 
 		c.silentAttempts = 0
-		if kind, _ := protocol.FrameKind(body); kind != protocol.KindWelcome {
+		if kind, _ := wire.FrameKind(body); kind != wire.KindWelcome {
 			if err := c.handleFrame(l, body); err != nil {
 				return err
 			}
-			if kind == protocol.KindPulse { // the login is queued, and another one would queue behind it
+			if kind == wire.KindPulse { // the login is queued, and another one would queue behind it
 				welcomeBy = time.Now().Add(c.opts.HelloTimeout)
 				_ = l.conn.SetWriteDeadline(welcomeBy)
 			}
 			continue
 		}
 
-		if err := protocol.CheckFrame(body); err != nil {
+		if err := wire.CheckFrame(body); err != nil {
 			return fmt.Errorf("welcome: %w", err)
 		}
 
-		w, ok := protocol.ParseWelcome(body)
+		w, ok := wire.ParseWelcome(body)
 		if !ok {
 			return errors.New("welcome: malformed")
 		}
@@ -238,7 +239,7 @@ func (c *Client) buildHelloFrame(token string) []byte {
 
 	c.helloCount++
 	c.token = token
-	h := protocol.Hello{V: protocol.Version, Name: c.opts.Name, HasName: c.opts.Name != "", Token: token, HasToken: token != "",
+	h := wire.Hello{V: protocol.Version, Name: c.opts.Name, HasName: c.opts.Name != "", Token: token, HasToken: token != "",
 		Ref: c.ref, Attempt: c.helloCount, WantsPulse: true}
 	if c.stats.Connects > 0 {
 		h.Session = c.welcome.Session
@@ -246,7 +247,7 @@ func (c *Client) buildHelloFrame(token string) []byte {
 	} else if c.opts.Resume {
 		h.Session = "last"
 	}
-	return protocol.AppendHello(nil, h)
+	return wire.AppendHello(nil, h)
 }
 
 // allowTokenRenewal reports whether another login is worth trying after a final GOAWAY. It is when the token has expired, and
@@ -261,7 +262,7 @@ func (c *Client) allowTokenRenewal(g *GoawayError) bool {
 
 // handleWelcome makes l the client's connection after a successful login. It finds out whether the session was resumed or is new, and sends
 // the open calls.
-func (c *Client) handleWelcome(l *link, w protocol.Welcome) error {
+func (c *Client) handleWelcome(l *link, w wire.Welcome) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -339,7 +340,7 @@ func (c *Client) handleDisconnect(l *link, cause error) (fatal error) {
 }
 
 // handleGoaway turns a GOAWAY into an error and remembers the other nodes that it names.
-func (c *Client) handleGoaway(l *link, f protocol.Goaway) error {
+func (c *Client) handleGoaway(l *link, f wire.Goaway) error {
 	c.book.learnAddrs(f.Addrs, "", l.addr)
 	retry := time.Duration(min(max(f.RetryMS, -1), maxRetryDelay.Milliseconds())) * time.Millisecond
 	return &GoawayError{Code: f.Code, Reason: f.Reason, Retry: retry, Addrs: f.Addrs}

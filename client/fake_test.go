@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -58,7 +59,7 @@ func newPeer(t *testing.T, conn net.Conn) *peer {
 	go func() {
 		defer close(p.frames)
 
-		var last protocol.Kind
+		var last wire.Kind
 		for {
 			var head [4]byte
 			if _, err := io.ReadFull(conn, head[:]); err != nil {
@@ -70,15 +71,15 @@ func newPeer(t *testing.T, conn net.Conn) *peer {
 				return
 			}
 
-			kind, _ := protocol.FrameKind(body)
-			if kind == protocol.KindPing && last == protocol.KindHello {
+			kind, _ := wire.FrameKind(body)
+			if kind == wire.KindPing && last == wire.KindHello {
 				p.greeting <- body
 				continue
 			}
 
 			last = kind
 			p.frames <- body
-			if kind == protocol.KindBye && !p.ignoresBye {
+			if kind == wire.KindBye && !p.ignoresBye {
 				conn.Close()
 			}
 		}
@@ -117,19 +118,19 @@ func (p *peer) ended() {
 	}
 }
 
-func (p *peer) hello() protocol.Hello {
+func (p *peer) hello() wire.Hello {
 	p.t.Helper()
-	h, ok := protocol.ParseHello(p.read())
+	h, ok := wire.ParseHello(p.read())
 	if !ok {
 		p.t.Fatal("the first frame is not a HELLO")
 	}
 	return h
 }
 
-func (p *peer) call() protocol.Call {
+func (p *peer) call() wire.Call {
 	p.t.Helper()
 	b := p.read()
-	c, ok := protocol.ParseCall(b)
+	c, ok := wire.ParseCall(b)
 	if !ok {
 		p.t.Fatalf("frame = %x, want a CALL", b)
 	}
@@ -143,22 +144,22 @@ func (p *peer) send(frame []byte) {
 	}
 }
 
-func (p *peer) welcome(session string, resumed bool, missed ...protocol.Missed) protocol.Hello {
+func (p *peer) welcome(session string, resumed bool, missed ...wire.Missed) wire.Hello {
 	p.t.Helper()
 	h := p.hello()
-	p.send(protocol.AppendWelcome(nil, protocol.Welcome{Player: "ann", Session: session, Node: "n1", Resumed: resumed, Missed: missed,
-		HeartbeatMS: 15000, Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: 60, Burst: 120, Outstanding: 4}}))
+	p.send(wire.AppendWelcome(nil, wire.Welcome{Player: "ann", Session: session, Node: "n1", Resumed: resumed, Missed: missed,
+		HeartbeatMS: 15000, Limits: wire.Limits{Frame: protocol.MaxFrameIn, Rate: 60, Burst: 120, Outstanding: 4}}))
 	return h
 }
 
 func (p *peer) ok(ref uint64, payload []byte) {
 	p.t.Helper()
-	p.send(protocol.AppendReply(nil, ref, payload))
+	p.send(wire.AppendReply(nil, ref, payload))
 }
 
 func (p *peer) push(topic string, offset uint64) {
 	p.t.Helper()
-	p.send(protocol.AppendPush(nil, topic, offset, "said", protocol.AppendUint(nil, offset)))
+	p.send(wire.AppendPush(nil, topic, offset, "said", wire.AppendUint(nil, offset)))
 }
 
 // dial logs in the player ann in the background. Meanwhile the test acts as the server.

@@ -11,8 +11,9 @@ import (
 	"os"
 	"time"
 
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 const (
@@ -179,34 +180,34 @@ func (c *Client) handleReadTimeout(l *link, hasPinged bool) error {
 
 // handleFrame ignores unknown kinds, so that later versions of the server can add some.
 func (c *Client) handleFrame(l *link, body []byte) error {
-	if err := protocol.CheckFrame(body); err != nil {
+	if err := wire.CheckFrame(body); err != nil {
 		return fmt.Errorf("frame from server: %w", err)
 	}
 
-	kind, _ := protocol.FrameKind(body)
+	kind, _ := wire.FrameKind(body)
 	ok := true
 	switch kind {
-	case protocol.KindReply:
-		var f protocol.Reply
-		if f, ok = protocol.ParseReply(body); ok {
+	case wire.KindReply:
+		var f wire.Reply
+		if f, ok = wire.ParseReply(body); ok {
 			c.handleReply(l, f.Ref, f.Status, f.Payload)
 		}
-	case protocol.KindPush:
-		var f protocol.Push
-		if f, ok = protocol.ParsePush(body); ok {
+	case wire.KindPush:
+		var f wire.Push
+		if f, ok = wire.ParsePush(body); ok {
 			c.handlePush(&f)
 		}
-	case protocol.KindPing:
+	case wire.KindPing:
 		var t []byte
-		if t, ok = protocol.ParsePing(body); ok {
+		if t, ok = wire.ParsePing(body); ok {
 			c.mu.Lock()
-			c.queueFrame(l, func(dst []byte) []byte { return protocol.AppendPong(dst, t) })
+			c.queueFrame(l, func(dst []byte) []byte { return wire.AppendPong(dst, t) })
 			c.mu.Unlock()
 		}
-	case protocol.KindPong:
+	case wire.KindPong:
 		var t []byte
-		if t, ok = protocol.ParsePong(body); ok {
-			now, _ := protocol.PongTime(body)
+		if t, ok = wire.ParsePong(body); ok {
+			now, _ := wire.PongTime(body)
 			c.mu.Lock()
 			c.clock.updateFromPong(t, now)
 			if c.clock.needsRemeasure && !l.isSlow { // if the node is known to be slow, a second PING would not measure better
@@ -214,14 +215,14 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 			}
 			c.mu.Unlock()
 		}
-	case protocol.KindPulse:
+	case wire.KindPulse:
 		var withinMS int64
-		if withinMS, ok = protocol.ParsePulse(body); ok {
+		if withinMS, ok = wire.ParsePulse(body); ok {
 			l.pulse = time.Duration(min(max(withinMS, 0), 1<<32)) * time.Millisecond
 		}
-	case protocol.KindGoaway:
-		var f protocol.Goaway
-		if f, ok = protocol.ParseGoaway(body); ok {
+	case wire.KindGoaway:
+		var f wire.Goaway
+		if f, ok = wire.ParseGoaway(body); ok {
 			return c.handleGoaway(l, f)
 		}
 	default: // a frame that a later version of the server has added
@@ -233,7 +234,7 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 	return nil
 }
 
-func (c *Client) handlePush(f *protocol.Push) {
+func (c *Client) handlePush(f *wire.Push) {
 	c.mu.Lock()
 	topic, fresh, missing := c.seen.recordPushOffset(f.Topic, f.Offset)
 	if c.findEndedRoom(topic) != nil {

@@ -1,6 +1,9 @@
 package client
 
-import "gamed/protocol"
+import (
+	"gamed/internal/wire"
+	"gamed/protocol"
+)
 
 // maxStreams limits for how many topics the client remembers offsets. Pushes of further topics are delivered without a check for
 // duplicates and gaps.
@@ -79,12 +82,12 @@ const helloOffsetBytes = protocol.MaxFrameHello - 512
 
 // offsetsForHello returns the offsets for a HELLO in which the other fields take usedBytes. The player's own stream comes first. The
 // server reports topics that do not fit as missed.
-func (o topicOffsets) offsetsForHello(usedBytes int) []protocol.Seen {
-	out := make([]protocol.Seen, 0, len(o))
+func (o topicOffsets) offsetsForHello(usedBytes int) []wire.Seen {
+	out := make([]wire.Seen, 0, len(o))
 	room := helloOffsetBytes - usedBytes
 	add := func(st *topicOffset) {
 		if cost := len(st.topic) + 14; cost <= room {
-			out = append(out, protocol.Seen{Topic: st.topic, Offset: st.seen})
+			out = append(out, wire.Seen{Topic: st.topic, Offset: st.seen})
 			room -= cost
 		}
 	}

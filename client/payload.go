@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 	"gamed/protocol/payload"
 )
@@ -19,15 +20,15 @@ func encodePayload(topic, event string, v any) (body []byte, err error) {
 		}
 	}()
 
-	if body, err = protocol.Normalize(payload.Encode(v)); err != nil {
+	if body, err = wire.Normalize(payload.Encode(v)); err != nil {
 		return nil, fmt.Errorf("encode payload: %w", err)
 	}
 
-	frame := protocol.AppendCall(nil, 1<<63, topic, event, body)[4:]
+	frame := wire.AppendCall(nil, 1<<63, topic, event, body)[4:]
 	if len(frame) > protocol.MaxFrameIn {
 		return nil, fmt.Errorf("the call is too large: it needs a frame of %d bytes, the limit is %d", len(frame), protocol.MaxFrameIn)
 	}
-	if err := protocol.CheckFrame(frame); err != nil {
+	if err := wire.CheckFrame(frame); err != nil {
 		return nil, fmt.Errorf("encode payload: %w", err)
 	}
 	return body, nil

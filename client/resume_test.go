@@ -12,6 +12,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -33,14 +34,14 @@ func TestResume_ResendsOpenCallsWithSameRefs(t *testing.T) {
 		p.conn.Close()
 
 		p = s.accept()
-		if h := p.welcome("s1", true, protocol.Missed{Topic: ""}); h.Session != "s1" {
+		if h := p.welcome("s1", true, wire.Missed{Topic: ""}); h.Session != "s1" {
 			t.Fatalf("HELLO.Session = %q, want s1", h.Session)
 		}
 		if u := <-up; !u.Resumed || u.Missed[""] || len(u.Missed) != 1 {
 			t.Fatalf("Connected = %+v, want a resume with one stream and no missed pushes", u)
 		}
 
-		for _, want := range []protocol.Call{first, second} {
+		for _, want := range []wire.Call{first, second} {
 			if again := p.call(); again.Ref != want.Ref || string(again.Event) != string(want.Event) {
 				t.Fatalf("resent call = %d %s, want %d %s", again.Ref, again.Event, want.Ref, want.Event)
 			}
@@ -131,7 +132,7 @@ func TestLostSession_RejoinsTopics(t *testing.T) {
 		awaitOpen(t, c, 1)
 		p.welcome("s2", false)
 
-		var open []protocol.Call
+		var open []wire.Call
 		for range 4 {
 			open = append(open, p.call())
 		}
@@ -148,7 +149,7 @@ func TestLostSession_RejoinsTopics(t *testing.T) {
 				t.Fatalf("call = %s %s, want %s", call.Event, call.Topic, want)
 			}
 			if i == 2 {
-				p.send(protocol.AppendReplyError(nil, call.Ref, protocol.CodeForbidden, "closed", -1))
+				p.send(wire.AppendReplyError(nil, call.Ref, protocol.CodeForbidden, "closed", -1))
 			} else {
 				p.ok(call.Ref, state)
 			}
@@ -270,9 +271,9 @@ func TestStream_DeduplicatesReportsGapsAndResumes(t *testing.T) {
 		p.conn.Close()
 
 		p = s.accept()
-		h := p.welcome("s1", true, protocol.Missed{Topic: ""}, protocol.Missed{Topic: "chat:a"}, protocol.Missed{Topic: "chat:b", Missed: true})
-		slices.SortFunc(h.Seen, func(a, b protocol.Seen) int { return strings.Compare(a.Topic, b.Topic) })
-		if want := []protocol.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen,
+		h := p.welcome("s1", true, wire.Missed{Topic: ""}, wire.Missed{Topic: "chat:a"}, wire.Missed{Topic: "chat:b", Missed: true})
+		slices.SortFunc(h.Seen, func(a, b wire.Seen) int { return strings.Compare(a.Topic, b.Topic) })
+		if want := []wire.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen,
 			want) {
 			t.Fatalf("HELLO.Seen = %v, want %v", h.Seen, want)
 		}
@@ -311,13 +312,13 @@ func TestHello_OffsetsFitFrame(t *testing.T) {
 	st.recordPushOffset(nil, 7) // one topic more than the client remembers
 	delete(st, st.anyTopic())
 	st.recordPushOffset(nil, 7)
-	h := protocol.Hello{V: 1, HasToken: true, Token: strings.Repeat("t", 1000), Session: strings.Repeat("s", 64)}
+	h := wire.Hello{V: 1, HasToken: true, Token: strings.Repeat("t", 1000), Session: strings.Repeat("s", 64)}
 	h.Seen = st.offsetsForHello(1064)
 
-	if n := len(protocol.AppendHello(nil, h)) - 4; n > protocol.MaxFrameHello || n < protocol.MaxFrameHello/2 {
+	if n := len(wire.AppendHello(nil, h)) - 4; n > protocol.MaxFrameHello || n < protocol.MaxFrameHello/2 {
 		t.Fatalf("HELLO size = %d bytes, want between MaxFrameHello/2 and MaxFrameHello", n)
 	}
-	if h.Seen[0] != (protocol.Seen{Topic: "", Offset: 7}) {
+	if h.Seen[0] != (wire.Seen{Topic: "", Offset: 7}) {
 		t.Fatalf("Seen[0] = %v, want the player's own stream at offset 7", h.Seen[0])
 	}
 }
@@ -349,7 +350,7 @@ func TestGoaway_ClosesOrRedirects(t *testing.T) {
 
 		open := goCall(t.Context(), c, "x")
 		p.call()
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining, Reason: "drain", RetryMS: 1, Addrs: []string{b.addr}}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeDraining, Reason: "drain", RetryMS: 1, Addrs: []string{b.addr}}))
 		a.accept().conn.Close() // the given address comes first, because it may be a proxy
 		p = b.accept()
 		p.welcome("s1", true)
@@ -361,7 +362,7 @@ func TestGoaway_ClosesOrRedirects(t *testing.T) {
 
 		open = goCall(t.Context(), c, "y")
 		p.call()
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "elsewhere", RetryMS: -1}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeReplaced, Reason: "elsewhere", RetryMS: -1}))
 		err := (<-open).err
 		wantErr(t, err, ErrClosed)
 		wantCode(t, err, protocol.CodeReplaced)
@@ -389,7 +390,7 @@ func TestClose_FromCallbackStopsCallbacks(t *testing.T) {
 		p.push("", 2)
 		r := goCall(t.Context(), c, "x")
 		p.call() // the client reads these pushes before the reply to the call
-		p.send(protocol.AppendReply(nil, 1, []byte{1}))
+		p.send(wire.AppendReply(nil, 1, []byte{1}))
 		<-r
 		close(ready)
 		<-c.Done()

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 )
 
 // maxEndedRooms is how many rooms still get their last pushes after the membership has ended.
@@ -163,7 +163,7 @@ func (c *Client) endCallsOfLostSession() {
 	for _, call := range slices.Clone(c.calls) {
 		switch {
 		case call.room != nil && call.event == "leave":
-			c.dequeueAndCompleteCall(call, protocol.AppendMap(nil, 0), nil)
+			c.dequeueAndCompleteCall(call, wire.AppendMap(nil, 0), nil)
 		case call.room != nil && call.room.isWanted:
 			call.ref = 0
 			call.refusal = nil
@@ -196,7 +196,7 @@ func (c *Client) rejoinRooms(isResumed bool, missed map[string]bool, ended []str
 		default:
 			call := &Pending{topic: topic, event: "join", payload: r.joinPayload, origin: byRejoin, room: r, done: make(chan struct{})}
 			if call.payload == nil {
-				call.payload = protocol.AppendMap(nil, 0)
+				call.payload = wire.AppendMap(nil, 0)
 			}
 			c.enqueueCall(c.ctx, call, 0) // before the calls that need it
 		}

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestInPlay_LeavesSilentNodeQuickly(t *testing.T) {
 	for _, callAfter := range []time.Duration{time.Hour, 4 * time.Second} { // a call must not postpone the disconnect
 		bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 			<-p.greeting
-			p.send(protocol.AppendPulse(nil, 4000))
+			p.send(wire.AppendPulse(nil, 4000))
 			began := time.Now()
 			defer time.AfterFunc(callAfter, func() { c.Start(t.Context(), "echo:", "x", nil) }).Stop()
 
@@ -41,12 +41,12 @@ func TestInPlay_LeavesSilentNodeQuickly(t *testing.T) {
 func TestLogin_WaitsWhileServerSendsHeartbeats(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, _ *Client, s *fakeServer, p *peer) {
 		<-p.greeting
-		p.send(protocol.AppendPulse(nil, 4000))
+		p.send(wire.AppendPulse(nil, 4000))
 		p.ended()
 
 		p = s.accept()
 		for range 6 {
-			p.send(protocol.AppendPulse(nil, 0))
+			p.send(wire.AppendPulse(nil, 0))
 			time.Sleep(4 * time.Second)
 		}
 		began := time.Now()
@@ -86,10 +86,10 @@ func TestClient_ReadsBeforeTimingOutAfterSuspend(t *testing.T) {
 		defer c.Abort()
 
 		<-p.greeting
-		p.send(protocol.AppendPulse(nil, 4000))
+		p.send(wire.AppendPulse(nil, 4000))
 		<-p.greeting // the PING after the silence
 		time.Sleep(pulsePongTimeout + time.Millisecond)
-		p.send(protocol.AppendPulse(nil, 0)) // fails if the client closes the connection instead of reading
+		p.send(wire.AppendPulse(nil, 0)) // fails if the client closes the connection instead of reading
 		if n := timeouts.Load(); n != 3 {
 			t.Errorf("%d reads timed out, want 3: two before the PING, and one after it", n)
 		}
@@ -157,7 +157,7 @@ func TestInPlay_KeepsBusyNodeUntilSpareIsReady(t *testing.T) {
 		defer c.Abort()
 
 		<-p.greeting
-		p.send(protocol.AppendPulse(nil, 4000))
+		p.send(wire.AppendPulse(nil, 4000))
 		time.Sleep(6 * time.Second)
 		c.Start(t.Context(), "echo:", "x", nil)
 		p.call()
@@ -166,7 +166,7 @@ func TestInPlay_KeepsBusyNodeUntilSpareIsReady(t *testing.T) {
 			t.Fatalf("%d dials, of which %d are open, want 3 and 1", dials.Load(), hanging.Load())
 		}
 
-		p.send(protocol.AppendPulse(nil, 4000))
+		p.send(wire.AppendPulse(nil, 4000))
 		time.Sleep(time.Second)
 		if hanging.Load() != 0 {
 			t.Error("the spare is still open after the node has spoken")

@@ -5,15 +5,18 @@ import (
 	"fmt"
 	"slices"
 
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 )
 
 // Sync reports that the synchronized state of a room has changed.
 type Sync struct {
-	Topic   string
-	State   Payload      // the whole state after the change; the callback may keep it
-	Changes []delta.Path // the values that were set or deleted. After a join or a gap it is one empty path: the whole state
+	Topic string
+	State Payload // the whole state after the change; the callback may keep it
+
+	// Changes has the path of each value that was set or deleted: a string is a key, and an int is an index. After a join or a gap it is one
+	// empty path, which stands for the whole state.
+	Changes [][]any
 }
 
 // State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would. It fails if the
@@ -68,7 +71,7 @@ func (c *Client) applySyncDelta(topic string, payload []byte) *Sync {
 	hadView := r.mirror.HasView()
 	changes, err := r.mirror.Take(payload)
 	if err != nil && r.ending == nil && !slices.Contains(c.calls, r.viewRequest) {
-		r.viewRequest = &Pending{topic: topic, event: delta.Event, payload: protocol.AppendMap(nil, 0), origin: byResync,
+		r.viewRequest = &Pending{topic: topic, event: delta.Event, payload: wire.AppendMap(nil, 0), origin: byResync,
 			done: make(chan struct{})}
 		c.enqueueCall(c.ctx, r.viewRequest, len(c.calls))
 		c.sendQueuedCalls()

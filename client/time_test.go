@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -31,7 +32,7 @@ func TestRetry_UsesSameRef(t *testing.T) {
 		begin := time.Now()
 		r := goCall(t.Context(), c, "x")
 		ref := p.call().Ref
-		p.send(protocol.AppendReplyError(nil, ref, protocol.CodeRateLimited, "slow down", 700))
+		p.send(wire.AppendReplyError(nil, ref, protocol.CodeRateLimited, "slow down", 700))
 
 		if again := p.call(); again.Ref != ref {
 			t.Fatalf("ref of the retry = %d, want %d", again.Ref, ref)
@@ -40,7 +41,7 @@ func TestRetry_UsesSameRef(t *testing.T) {
 			t.Fatalf("retry delay = %v, want 700ms to 900ms", d)
 		}
 
-		p.send(protocol.AppendReplyError(nil, ref, protocol.CodeMoved, "", -1))
+		p.send(wire.AppendReplyError(nil, ref, protocol.CodeMoved, "", -1))
 		p.call()
 		p.ok(ref, []byte{1})
 		if a := <-r; a.err != nil {
@@ -51,7 +52,7 @@ func TestRetry_UsesSameRef(t *testing.T) {
 		}
 
 		r = goCall(t.Context(), c, "poison")
-		p.send(protocol.AppendReplyError(nil, p.call().Ref, protocol.CodeInternal, "panic", 10))
+		p.send(wire.AppendReplyError(nil, p.call().Ref, protocol.CodeInternal, "panic", 10))
 		wantCode(t, (<-r).err, protocol.CodeInternal)
 	})
 }
@@ -66,8 +67,8 @@ func TestRetry_StopsWithContext(t *testing.T) {
 		for {
 			select {
 			case b := <-p.frames:
-				call, _ := protocol.ParseCall(b)
-				p.send(protocol.AppendReplyError(nil, call.Ref, protocol.CodeBusy, "full", -1))
+				call, _ := wire.ParseCall(b)
+				p.send(wire.AppendReplyError(nil, call.Ref, protocol.CodeBusy, "full", -1))
 				continue
 			case a := <-r:
 				wantCode(t, a.err, protocol.CodeBusy)
@@ -87,7 +88,7 @@ func TestRetry_StopsWithContext(t *testing.T) {
 func TestLostSession_FailsPendingRetry(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		r := goCall(t.Context(), c, "durable")
-		p.send(protocol.AppendReplyError(nil, p.call().Ref, protocol.CodeUnavailable, "in doubt", 5000))
+		p.send(wire.AppendReplyError(nil, p.call().Ref, protocol.CodeUnavailable, "in doubt", 5000))
 		synctest.Wait()
 		p.conn.Close()
 		s.accept().welcome("s2", false)
@@ -108,20 +109,20 @@ func TestCall_TimesOut(t *testing.T) {
 
 func TestPing_RepliesAndDetectsSilence(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
-		p.send(protocol.AppendPing(nil, []byte{0x2a}))
-		if v, ok := protocol.ParsePong(p.read()); !ok || v[0] != 0x2a {
+		p.send(wire.AppendPing(nil, []byte{0x2a}))
+		if v, ok := wire.ParsePong(p.read()); !ok || v[0] != 0x2a {
 			t.Fatalf("ParsePong = %x, %v; want 2a, true", v, ok)
 		}
 
 		begin := time.Now()
-		sent, ok := protocol.ParsePing(p.read())
+		sent, ok := wire.ParsePing(p.read())
 		if !ok || time.Since(begin) != 15*time.Second+minGrace {
 			t.Fatalf("the client sent a frame after %v, want a PING after 15s", time.Since(begin))
 		}
 
-		p.send(protocol.AppendPong(nil, sent)) // the server is alive, so the client resets its timer
+		p.send(wire.AppendPong(nil, sent)) // the server is alive, so the client resets its timer
 		begin = time.Now()
-		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second+minGrace {
+		if _, ok := wire.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second+minGrace {
 			t.Fatalf("the client sent a frame after %v, want a second PING after 15s", time.Since(begin))
 		}
 
@@ -135,9 +136,9 @@ func TestPing_RepliesAndDetectsSilence(t *testing.T) {
 
 func TestServerTimeAndLatency(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
-		sent, ok := protocol.ParsePing(<-p.greeting)
+		sent, ok := wire.ParsePing(<-p.greeting)
 		time.Sleep(40 * time.Millisecond)
-		p.send(protocol.AppendServerPong(nil, sent, time.Now().Add(time.Hour).UnixMilli()))
+		p.send(wire.AppendServerPong(nil, sent, time.Now().Add(time.Hour).UnixMilli()))
 		synctest.Wait()
 		if d := c.Latency(); !ok || d != 40*time.Millisecond {
 			t.Errorf("Latency = %v, want 40ms", d)
@@ -145,7 +146,7 @@ func TestServerTimeAndLatency(t *testing.T) {
 		if ahead := time.Until(c.ServerTime()); ahead != time.Hour+20*time.Millisecond { // the PONG took half of the 40 ms
 			t.Errorf("ServerTime is ahead by %v, want 1h and 20ms", ahead)
 		}
-		p.send(protocol.AppendServerPong(nil, protocol.AppendUint(nil, 1<<62), 1)) // matches no PING of this client
+		p.send(wire.AppendServerPong(nil, wire.AppendUint(nil, 1<<62), 1)) // matches no PING of this client
 		synctest.Wait()
 		if c.Latency() != 40*time.Millisecond {
 			t.Error("an unsolicited PONG changed Latency")
@@ -156,31 +157,31 @@ func TestServerTimeAndLatency(t *testing.T) {
 // A PONG that waited for a slow callback shifts the clock only a little, and is measured again.
 func TestClock_LatePong(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
-		sent, _ := protocol.ParsePing(<-p.greeting)
-		pong := protocol.AppendServerPong(nil, sent, time.Now().UnixMilli())
+		sent, _ := wire.ParsePing(<-p.greeting)
+		pong := wire.AppendServerPong(nil, sent, time.Now().UnixMilli())
 		time.Sleep(4 * time.Second)
 		p.send(pong)
-		sent, _ = protocol.ParsePing(<-p.greeting)
+		sent, _ = wire.ParsePing(<-p.greeting)
 
 		if off := time.Until(c.ServerTime()).Abs(); off > slowPong {
 			t.Errorf("clock error = %v, want at most %v", off, slowPong)
 		}
 
-		p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
+		p.send(wire.AppendServerPong(nil, sent, time.Now().UnixMilli()))
 		synctest.Wait()
 		if off := time.Until(c.ServerTime()); off != 0 || c.Latency() != 0 {
 			t.Errorf("after the second PONG: clock error = %v, Latency = %v; want 0, 0", off, c.Latency())
 		}
 
-		sent, _ = protocol.ParsePing(<-p.greeting) // after a heartbeat of silence; a full uplink delays this PING and the next one
+		sent, _ = wire.ParsePing(<-p.greeting) // after a heartbeat of silence; a full uplink delays this PING and the next one
 		for range 2 {
 			time.Sleep(4 * time.Second)
-			p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
+			p.send(wire.AppendServerPong(nil, sent, time.Now().UnixMilli()))
 			synctest.Wait()
 			if off := time.Until(c.ServerTime()); off != 0 {
 				t.Errorf("clock error after a slow PING = %v, want 0", off)
 			}
-			sent, _ = protocol.ParsePing(<-p.greeting)
+			sent, _ = wire.ParsePing(<-p.greeting)
 		}
 	})
 }
@@ -188,9 +189,9 @@ func TestClock_LatePong(t *testing.T) {
 func TestFrame_PartialSurvivesHeartbeat(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		r := goCall(t.Context(), c, "x")
-		frame := protocol.AppendReply(nil, p.call().Ref, []byte{9})
+		frame := wire.AppendReply(nil, p.call().Ref, []byte{9})
 		p.send(frame[:7])
-		if _, ok := protocol.ParsePing(p.read()); !ok {
+		if _, ok := wire.ParsePing(p.read()); !ok {
 			t.Fatal("the next frame is not a PING")
 		}
 		p.send(frame[7:])
@@ -261,7 +262,7 @@ func TestReconnect_BacksOffAfterShortConnections(t *testing.T) {
 func TestGoaway_RespectsRetryDelay(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
 		begin := time.Now()
-		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeShutdown, Reason: "restart", RetryMS: 4000}))
+		p.send(wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeShutdown, Reason: "restart", RetryMS: 4000}))
 		s.accept().welcome("s1", true)
 		if d := time.Since(begin); d < 4*time.Second || d > 5*time.Second {
 			t.Fatalf("the client reconnected after %v, want 4s to 5s", d)
@@ -337,7 +338,7 @@ func TestPing_SparesSlowNode(t *testing.T) {
 			t.Helper()
 			want += minGrace
 			begin := time.Now()
-			sent, ok := protocol.ParsePing(p.read())
+			sent, ok := wire.ParsePing(p.read())
 			if took := time.Since(begin); !ok || took != want {
 				t.Fatalf("frame is a PING = %v after %v, want true after %v", ok, took, want)
 			}
@@ -348,7 +349,7 @@ func TestPing_SparesSlowNode(t *testing.T) {
 		ref := p.call().Ref
 		sent := pingAfter(replyTimeout)
 		time.Sleep(slowReplyTimeout - time.Millisecond)
-		p.send(protocol.AppendPong(nil, sent))
+		p.send(wire.AppendPong(nil, sent))
 		pingAfter(slowReplyTimeout)
 		p.ok(ref, []byte{9})
 		<-r

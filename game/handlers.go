@@ -8,8 +8,8 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 )
 
 // Handler is one function of a part whose state is S. Pass it to [RoomOf] or [PlayerOf].
@@ -309,7 +309,7 @@ func encodePayload[T any](c *codec.Codec, v *T) Payload {
 
 // decodePayload decodes a payload, which may be JSON.
 func decodePayload[T any](c *codec.Codec, p Payload, v *T, mode codec.Mode) (unknownKeys int, err error) {
-	b, err := protocol.Normalize(p)
+	b, err := wire.Normalize(p)
 	if err != nil {
 		return 0, fmt.Errorf("payload: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -250,7 +251,7 @@ func (l *lobby) Timer(c *part.Context, name string) {
 }
 
 // Snapshot implements part.Room.
-func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.lastRoomID) }
+func (l *lobby) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, l.lastRoomID) }
 
 // Restore implements part.Room.
 func (l *lobby) Restore(b []byte) error { return Payload(b).Decode(&l.lastRoomID) }

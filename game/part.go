@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -171,7 +172,7 @@ func (p *typedPart[S, C]) handleDeliveryOutcome(ctx C, d *part.Delivery) {
 func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
 	a := part.Answer{Code: status, Payload: answer}
 	if status != protocol.CodeOK {
-		failure, _ := protocol.ParseFailure(answer)
+		failure, _ := wire.ParseFailure(answer)
 		a.Text = failure.Message
 	}
 	handler, sent := parseTag(tag)

@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"gamed/internal/part"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // PlayerOf declares the player part: the game's handlers and state S for each player in a topic. Client events that it does not handle are

@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
-	"gamed/protocol/delta"
+	"gamed/internal/wire/delta"
 )
 
 // Sync keeps room.state in clients equal to the result of f, a struct or map. After each handler the server sends a delta, and the full

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Verify retries at this interval until this timeout, because a Deliver message may still be in flight.
@@ -80,11 +80,11 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 }
 
 func encodeAsJSON(payload client.Payload) (json.RawMessage, error) {
-	msgpack, err := protocol.Normalize(payload)
+	msgpack, err := wire.Normalize(payload)
 	if err != nil {
 		return nil, err
 	}
-	return protocol.AppendJSON(nil, msgpack)
+	return wire.AppendJSON(nil, msgpack)
 }
 
 // decodeJSON keeps numbers as they are written: a float would round a large balance.

@@ -146,14 +146,3 @@ func Codes() []Code {
 	}
 	return out
 }
-
-// codeOf returns the code with the name b. It does not allocate for known codes.
-func codeOf(b []byte) Code {
-	if string(b) == string(CodeOK) {
-		return CodeOK
-	}
-	if i, known := codeIndex[Code(b)]; known {
-		return codeTable[i].code
-	}
-	return Code(b)
-}

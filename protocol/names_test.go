@@ -95,14 +95,6 @@ func TestCodes(t *testing.T) {
 	}
 }
 
-func TestKinds(t *testing.T) {
-	for k := Kind(0); k < 12; k++ {
-		if known := k >= KindHello && k <= KindPulse; known == (k.String() == "unknown") {
-			t.Errorf("Kind(%d).String = %q, want unknown exactly for undefined kinds", k, k)
-		}
-	}
-}
-
 func TestSplitBranch(t *testing.T) {
 	for topic, want := range map[string]string{
 		"q:a..1": "q:a..1 1 -1", "q:a..64": "q:a..64 64 -1", "q:a..8.0": "q:a..8 8 0", "q:a..8.7": "q:a..8 8 7",

@@ -6,14 +6,14 @@ import (
 	"gamed/client"
 	"gamed/internal/cli"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestDescribePush_TriviaEvents(t *testing.T) {
 	list := func(texts ...string) part.Payload {
-		b := protocol.AppendArray(nil, len(texts))
+		b := wire.AppendArray(nil, len(texts))
 		for _, s := range texts {
-			b = protocol.AppendStr(b, s)
+			b = wire.AppendStr(b, s)
 		}
 		return b
 	}

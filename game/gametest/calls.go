@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard/resend"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -23,13 +24,13 @@ type Pending struct {
 // Done reports whether the reply has arrived.
 func (p *Pending) Done() bool { return p.code != "" }
 
-// Wait returns the reply: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it advances the
+// Wait returns the reply: CodeOK and the payload, or another code and a map with the key "message". If needed, it advances the
 // clock. It waits for a minute at most, and then returns unavailable; the call stays pending.
 func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
 	p.world.runUntil(p.deadline, p.Done)
 	if !p.Done() {
-		return protocol.CodeUnavailable, protocol.AppendFailure(nil, "no reply before the deadline", -1)
+		return protocol.CodeUnavailable, wire.AppendFailure(nil, "no reply before the deadline", -1)
 	}
 	return p.code, p.payload
 }

@@ -7,6 +7,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -23,7 +24,7 @@ type purse struct {
 	coins int64
 }
 
-func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
+func (p *purse) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, p.coins) }
 
 func (p *purse) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.coins)

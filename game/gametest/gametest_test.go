@@ -11,6 +11,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -24,7 +25,7 @@ type probe struct {
 
 func (p *probe) Call(c *part.Context, m *part.Message) { p.call(p, c, m) }
 
-func (p *probe) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.n) }
+func (p *probe) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, p.n) }
 
 func (p *probe) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.n)

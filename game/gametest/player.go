@@ -11,16 +11,17 @@ import (
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // Player is a player with a client that records every push.
 type Player struct {
 	world        *World
-	login        string          // the name with which the client logs in
-	name         string          // differs from login once the account is linked to a guest
-	goaway       protocol.Goaway // why the server has closed the last connection
+	login        string      // the name with which the client logs in
+	name         string      // differs from login once the account is linked to a guest
+	goaway       wire.Goaway // why the server has closed the last connection
 	role         string
 	identity     part.Identity
 	session      string              // "": there is none
@@ -109,9 +110,9 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 
 	call := &Pending{world: p.world, deadline: p.world.Now().Add(part.CallTimeout)}
 	if p.conn == 0 {
-		call.code, call.payload = p.goaway.Code, protocol.AppendFailure(nil, p.goaway.Reason, -1)
+		call.code, call.payload = p.goaway.Code, wire.AppendFailure(nil, p.goaway.Reason, -1)
 	} else if err := p.enqueueCall(p.lastRef, topic, event, payload); err != nil {
-		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
+		call.code, call.payload = protocol.CodeInvalid, wire.AppendFailure(nil, err.Error(), -1)
 	} else {
 		p.calls[p.lastRef] = call
 	}
@@ -136,11 +137,11 @@ func (p *Player) SetLag(d time.Duration) { p.lag = d }
 // enqueueCall queues a call, unless the listener would reject it.
 func (p *Player) enqueueCall(ref uint64, topic, event string, payload any) error {
 	body := p.world.encodePayload(payload)
-	frame := protocol.AppendCall(nil, ref, topic, event, body)
-	if n := len(frame) - protocol.LengthSize; n > protocol.MaxFrameIn {
+	frame := wire.AppendCall(nil, ref, topic, event, body)
+	if n := len(frame) - wire.LengthSize; n > protocol.MaxFrameIn {
 		return fmt.Errorf("the call has %d bytes, the limit is %d", n, protocol.MaxFrameIn)
 	}
-	if err := protocol.CheckPayload(body, 0); err != nil {
+	if err := wire.CheckPayload(body, 0); err != nil {
 		return err
 	}
 
@@ -212,7 +213,7 @@ func (p *Player) Resume() {
 
 func (p *Player) connect() {
 	p.name = p.login
-	p.goaway = protocol.Goaway{}
+	p.goaway = wire.Goaway{}
 	p.world.lastID++
 	p.conn, p.world.sockets[p.world.lastID] = p.world.lastID, p
 	p.sendHello()
@@ -224,9 +225,9 @@ func (p *Player) sendHello() {
 	}
 	p.world.lastLogins[p.name] = p
 
-	h := protocol.Hello{Session: p.session}
+	h := wire.Hello{Session: p.session}
 	for topic, offset := range p.offsets {
-		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
+		h.Seen = append(h.Seen, wire.Seen{Topic: topic, Offset: offset})
 	}
 	e := envelope.NewHello(p.entityKey(), localNode, p.conn, p.role, h)
 	e.SetIdentity(p.identity)
@@ -253,8 +254,8 @@ func (p *Player) handleEntityOutput(e *envelope.Envelope) {
 		p.name = string(e.Payload)
 		p.sendHello()
 	case e.Flags.Has(envelope.FlagClose):
-		if len(e.Payload) > protocol.LengthSize {
-			p.goaway, _ = protocol.ParseGoaway(e.Payload[protocol.LengthSize:])
+		if len(e.Payload) > wire.LengthSize {
+			p.goaway, _ = wire.ParseGoaway(e.Payload[wire.LengthSize:])
 		}
 		p.disconnect(0)
 	case e.Kind != envelope.Out:
@@ -280,14 +281,14 @@ func (p *Player) IsInPlay() bool {
 // handleServerFrames processes frames from the server.
 func (p *Player) handleServerFrames(frames []byte) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		body := frame[protocol.LengthSize:]
-		if push, ok := protocol.ParsePush(body); ok {
+		body := frame[wire.LengthSize:]
+		if push, ok := wire.ParsePush(body); ok {
 			p.recordPush(string(push.Topic), push.Offset, string(push.Event), push.Payload)
-		} else if r, ok := protocol.ParseReply(body); ok && p.calls[r.Ref] != nil {
+		} else if r, ok := wire.ParseReply(body); ok && p.calls[r.Ref] != nil {
 			p.calls[r.Ref].code = r.Status
 			p.calls[r.Ref].payload = r.Payload
 			delete(p.calls, r.Ref)
-		} else if welcome, ok := protocol.ParseWelcome(body); ok {
+		} else if welcome, ok := wire.ParseWelcome(body); ok {
 			p.session = welcome.Session
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -150,7 +151,7 @@ func TestTyped_FailureRollsBack(t *testing.T) {
 	}
 
 	code, answer := ann.Call(red, "bet", bet{500})
-	if f, _ := protocol.ParseFailure(answer); code != protocol.CodeInvalid || f.Message != "amount: want 1 to 100, got 500" {
+	if f, _ := wire.ParseFailure(answer); code != protocol.CodeInvalid || f.Message != "amount: want 1 to 100, got 500" {
 		t.Errorf("bet(500) = %s %q, want invalid with the field, its limits and the value", code, f.Message)
 	}
 }

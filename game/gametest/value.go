@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"gamed/game"
-	"gamed/protocol"
+	"gamed/internal/wire"
 	"gamed/protocol/payload"
 )
 
@@ -16,7 +16,7 @@ type Value struct {
 
 // String returns the payload as JSON. The keys keep their order.
 func (v Value) String() string {
-	b, err := protocol.AppendJSON(nil, v.Payload)
+	b, err := wire.AppendJSON(nil, v.Payload)
 	if err != nil {
 		return "malformed payload: " + err.Error()
 	}
@@ -56,19 +56,19 @@ func (v Value) Value(key string) Value {
 // Ints reads a list of integers.
 func (v Value) Ints(key string) []int64 {
 	v.tb.Helper()
-	return readList(v, key, "whole numbers", (*protocol.Cursor).Int)
+	return readList(v, key, "whole numbers", (*wire.Cursor).Int)
 }
 
 // Texts reads a list of strings.
 func (v Value) Texts(key string) []string {
 	v.tb.Helper()
-	return readList(v, key, "texts", func(c *protocol.Cursor) (string, bool) { s, ok := c.Text(); return string(s), ok })
+	return readList(v, key, "texts", func(c *wire.Cursor) (string, bool) { s, ok := c.Text(); return string(s), ok })
 }
 
-func readList[T any](v Value, key, want string, next func(*protocol.Cursor) (T, bool)) (list []T) {
+func readList[T any](v Value, key, want string, next func(*wire.Cursor) (T, bool)) (list []T) {
 	v.tb.Helper()
 	for _, p := range readField(v, key, (*payload.Fields).List) {
-		item, ok := next(new(protocol.NewCursor(p)))
+		item, ok := next(new(wire.NewCursor(p)))
 		if !ok {
 			v.tb.Errorf("%s: want %s in %s", key, want, v)
 		}
@@ -78,7 +78,7 @@ func readList[T any](v Value, key, want string, next func(*protocol.Cursor) (T, 
 }
 
 // JSON returns a payload as a JSON client sends it.
-func JSON(text string) game.Payload { return protocol.AppendTaggedJSON(nil, []byte(text)) }
+func JSON(text string) game.Payload { return wire.AppendTaggedJSON(nil, []byte(text)) }
 
 // encodePayload turns the argument of a test's call into a payload.
 func (w *World) encodePayload(v any) game.Payload {

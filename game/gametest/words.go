@@ -6,6 +6,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -31,7 +32,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 			if wd.Parse != nil {
 				var err error
 				if payload, err = wd.Parse(args, wordMemory{p, topic}); err != nil {
-					return protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
+					return protocol.CodeInvalid, wire.AppendFailure(nil, err.Error(), -1)
 				}
 			}
 			return p.Call(topic, wd.Event, payload)

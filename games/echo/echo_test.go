@@ -8,6 +8,7 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -16,8 +17,8 @@ func TestEcho_RepliesWithSameBytes(t *testing.T) {
 	payloads := map[string]game.Payload{
 		"map":  game.Payload(part.NewMap().Int("a", 1).Text("b", "<&>").Payload()),
 		"list": game.Encode([]any{1, "two", nil, 3.5, true}),
-		"bin":  protocol.AppendBin(nil, []byte{0, 255}),
-		"int":  protocol.AppendUint(nil, 1<<63+1),
+		"bin":  wire.AppendBin(nil, []byte{0, 255}),
+		"int":  wire.AppendUint(nil, 1<<63+1),
 		"nil":  {0xc0},
 		"json": gametest.JSON(` {"a" : 1.0, "a":2} `),
 	}

@@ -7,8 +7,9 @@ import (
 	"io/fs"
 	"strings"
 
+	"gamed/game"
 	"gamed/games/trivia"
-	"gamed/protocol"
+	"gamed/protocol/payload"
 )
 
 //go:embed *.json
@@ -16,11 +17,11 @@ var files embed.FS
 
 // Parse reads a show from JSON that has the same keys as the payload of trivia's "open" event.
 func Parse(json []byte) (trivia.Show, error) {
-	b, err := protocol.AppendFromJSON(nil, json)
+	b, err := payload.FromJSON(json)
 	if err != nil {
 		return trivia.Show{}, fmt.Errorf("show: %w", err)
 	}
-	return trivia.ReadShow(b)
+	return trivia.ReadShow(game.Payload(b))
 }
 
 // Names returns the names of the built-in shows, sorted.

@@ -7,7 +7,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/cli/cmdkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // JSONOf returns a payload as JSON.
@@ -15,7 +15,7 @@ func JSONOf(p []byte) json.RawMessage {
 	if len(p) == 0 {
 		return json.RawMessage("null")
 	}
-	b, err := protocol.AppendJSON(nil, p)
+	b, err := wire.AppendJSON(nil, p)
 	if err != nil || !json.Valid(b) {
 		return json.RawMessage(`"(unreadable)"`)
 	}

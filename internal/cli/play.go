@@ -19,6 +19,7 @@ import (
 	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -187,7 +188,7 @@ func (p *terminalPlayer) executeRawCall(ctx context.Context, args string) {
 
 	var payload part.Payload
 	if len(fields) == 3 {
-		b, err := protocol.AppendFromJSON(nil, []byte(fields[2]))
+		b, err := wire.AppendFromJSON(nil, []byte(fields[2]))
 		if err != nil {
 			p.printLine("the payload is not JSON: %v", err)
 			return

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // gossipFilter checks what arrives at the gossip port before memberlist sees it. memberlist allocates far more memory than a message has
@@ -179,7 +179,7 @@ func isExpectedStream(b []byte) bool {
 		return len(b) > 0 && slices.Contains([]byte{gossipPing, gossipAck, gossipError}, b[0])
 	}
 
-	c := protocol.NewCursor(b[1:])
+	c := wire.NewCursor(b[1:])
 	fields, ok := c.Map()
 	for range fields {
 		name, named := c.Text()

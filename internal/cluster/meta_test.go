@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"gamed/internal/shard"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestMetaWire(t *testing.T) {
@@ -23,7 +23,7 @@ func TestMetaWire(t *testing.T) {
 		}
 	}
 
-	if _, err := parseMeta(protocol.AppendStr(nil, strings.Repeat("x", 300))); err == nil {
+	if _, err := parseMeta(wire.AppendStr(nil, strings.Repeat("x", 300))); err == nil {
 		t.Error("parseMeta accepted a string, want an error")
 	}
 	if err := want.validateSize(); err != nil {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func keyed(o *Options) { o.GossipKeys = [][]byte{simGossipKey} }
@@ -107,11 +107,11 @@ func TestGossipGuards(t *testing.T) {
 
 	crowd := fields([]byte{gossipState}, "Nodes", 2*maxGossipNodes)
 	for i := range 2 * maxGossipNodes {
-		crowd = protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(crowd, 5), "Name"), fmt.Sprint("invented-", i))
-		crowd = protocol.AppendBin(protocol.AppendStr(crowd, "Addr"), []byte{127, 0, 0, 1})
-		crowd = protocol.AppendInt(protocol.AppendStr(crowd, "Port"), 1)
-		crowd = protocol.AppendInt(protocol.AppendStr(crowd, "Incarnation"), 1)
-		crowd = protocol.AppendBin(protocol.AppendStr(crowd, "Vsn"), []byte{1, 5, 2, 0, 0, 0})
+		crowd = wire.AppendStr(wire.AppendStr(wire.AppendMap(crowd, 5), "Name"), fmt.Sprint("invented-", i))
+		crowd = wire.AppendBin(wire.AppendStr(crowd, "Addr"), []byte{127, 0, 0, 1})
+		crowd = wire.AppendInt(wire.AppendStr(crowd, "Port"), 1)
+		crowd = wire.AppendInt(wire.AppendStr(crowd, "Incarnation"), 1)
+		crowd = wire.AppendBin(wire.AppendStr(crowd, "Vsn"), []byte{1, 5, 2, 0, 0, 0})
 	}
 
 	ask(crowd)

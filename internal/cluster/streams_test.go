@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 const testLabel = "gamed/test" // the gossip label of the nodes that start creates
@@ -50,9 +50,9 @@ func streamed(t *testing.T, plain []byte) []byte {
 
 // fields appends a map of names and numbers.
 func fields(b []byte, pairs ...any) []byte {
-	b = protocol.AppendMap(b, len(pairs)/2)
+	b = wire.AppendMap(b, len(pairs)/2)
 	for i := 0; i < len(pairs); i += 2 {
-		b = protocol.AppendInt(protocol.AppendStr(b, pairs[i].(string)), int64(pairs[i+1].(int)))
+		b = wire.AppendInt(wire.AppendStr(b, pairs[i].(string)), int64(pairs[i+1].(int)))
 	}
 	return b
 }
@@ -63,7 +63,7 @@ func compressedBomb() []byte {
 	w := lzw.NewWriter(&packed, lzw.LSB, 8)
 	_, _ = w.Write(make([]byte, 39<<20))
 	_ = w.Close()
-	return protocol.AppendBin(protocol.AppendStr(protocol.AppendMap([]byte{gossipCompressed}, 1), "Buf"), packed.Bytes())
+	return wire.AppendBin(wire.AppendStr(wire.AppendMap([]byte{gossipCompressed}, 1), "Buf"), packed.Bytes())
 }
 
 // TestGossipBombs sends small messages for which memberlist would allocate a hundred megabytes. They must never reach memberlist, even if
@@ -90,7 +90,7 @@ func TestGossipBombs(t *testing.T) {
 		"none, and then a million": {state("Nodes", 0, "Nodes", 1<<20), false, false},
 		"fewer than none":          {state("Nodes", -1), false, false},
 		"a long state of a user":   {state("Nodes", 0, "UserStateLen", 20<<20), false, false},
-		"numbers without names":    {append(protocol.AppendArray([]byte{gossipState}, 2), 0xce, 0, 0x10, 0, 0, 0), false, false},
+		"numbers without names":    {append(wire.AppendArray([]byte{gossipState}, 2), 0xce, 0, 0x10, 0, 0, 0), false, false},
 		"compressed":               {compressed, false, false},
 		"compressed in a compound": {compound(compressed), false, false},
 		"compressed and checked":   {append([]byte{gossipChecked, 0, 0, 0, 0}, compressed...), false, false},

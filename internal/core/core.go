@@ -50,7 +50,7 @@ import (
 	"gamed/internal/shard/resend"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Cluster is the connection to the other nodes; cluster.Cluster describes the methods. None of them may block.
@@ -76,7 +76,7 @@ type Options struct {
 	Workers     shard.Options // New sets the functions that create and find entities, and reject messages
 	SessionTTL  time.Duration
 	Heartbeat   time.Duration
-	Limits      protocol.Limits
+	Limits      wire.Limits
 	// AfterInput calls done, on any goroutine, when all input that is now buffered in the sockets has been read. It must not block. nil:
 	// nothing is buffered between the sockets and the gateway.
 	AfterInput func(done func())

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -44,14 +45,14 @@ func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
 
 func (f *fakeCluster) Send(_ shard.NodeID, e *envelope.Envelope) error {
 	if e.Kind == envelope.Frames {
-		ref, _ := protocol.Ref(e.Payload[protocol.LengthSize:], protocol.KindCall)
+		ref, _ := wire.Ref(e.Payload[wire.LengthSize:], wire.KindCall)
 		f.refs = append(f.refs, ref)
 	}
 	if e.Kind == envelope.Hello && f.hellos != nil {
 		f.hellos <- struct{}{}
 	}
 	if e.Kind == envelope.Out {
-		reply, _ := protocol.ParseReply(e.Payload[protocol.LengthSize:])
+		reply, _ := wire.ParseReply(e.Payload[wire.LengthSize:])
 		f.replies <- reply.Status
 	}
 	return nil
@@ -81,7 +82,7 @@ func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Tab
 	running.Go(func() { c.Run(t.Context()) })
 	t.Cleanup(func() { running.Wait(); c.Close() })
 	conn := slowConn{frames: make(chan []byte)}
-	c.Gateway.Hello(conn, protocol.Hello{})
+	c.Gateway.Hello(conn, wire.Hello{})
 	table := shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 2})
 	table.Members = append(table.Members, shard.Member{ID: 2, Node: cluster.Self()})
 	return c, conn, table
@@ -95,11 +96,11 @@ func TestCall_StaysOrderedOnNewLink(t *testing.T) {
 		c, conn, table := newGateway(t, cluster)
 		c.Install(table.Seal())
 		synctest.Wait() // for the resync after the table, which uses the fake cluster too
-		c.Gateway.Frames(conn, protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap))
+		c.Gateway.Frames(conn, wire.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap))
 		time.Sleep(time.Millisecond) // calls of different ages get an envelope each
 		cluster.nextLink = 2
 		cluster.refs = nil
-		c.Gateway.Frames(conn, protocol.AppendCall(nil, 2, "bank:", "deposit", part.EmptyMap))
+		c.Gateway.Frames(conn, wire.AppendCall(nil, 2, "bank:", "deposit", part.EmptyMap))
 		c.Linked("owner")
 		synctest.Wait()
 		if !slices.Equal(cluster.refs, []uint64{1, 2}) {
@@ -123,7 +124,7 @@ func TestInstall_DoesNotBlockOnSockets(t *testing.T) {
 
 		select {
 		case frame := <-conn.frames:
-			if want := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", true).Payload()); !slices.Equal(frame, want) {
+			if want := wire.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", true).Payload()); !slices.Equal(frame, want) {
 				t.Errorf("the client got %q, want %q", frame, want)
 			}
 		default:
@@ -186,7 +187,7 @@ func TestMessage_AheadOfTableHeldFourSeconds(t *testing.T) {
 		c.Install(table.Seal())
 		began := time.Now()
 		c.Receive(table.Nodes[0], &envelope.Envelope{Kind: envelope.Frames, Key: "player/bob", Conn: 7, Term: table.Term + 1,
-			Payload: protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap)})
+			Payload: wire.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap)})
 
 		select {
 		case code := <-cluster.replies:

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -244,13 +245,13 @@ func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
 }
 
 func degradedPush(isDegraded bool) []byte {
-	return protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", isDegraded).Payload())
+	return wire.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", isDegraded).Payload())
 }
 
 // correctDegradedStatus pushes whether this node is degraded to a new connection whose client may assume otherwise. That happens in two
 // cases. WELCOME has the status of the node that owns the player, which may recover later than this node, and no broadcast would then
 // correct it. And a client that resumes may have missed the last broadcast.
-func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome) {
+func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome wire.Welcome) {
 	recoveredAt := c.recoveredAt.Load()
 	mayHaveMissedRecovery := welcome.Resumed && recoveredAt != nil && time.Since(*recoveredAt) < c.opt.SessionTTL
 	assumed := welcome.Degraded || mayHaveMissedRecovery && !c.IsDegraded()

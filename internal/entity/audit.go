@@ -3,6 +3,7 @@ package entity
 import (
 	"gamed/internal/base/logging"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -30,7 +31,7 @@ func (r *Runtime) auditCall(out *part.Outcome) {
 }
 
 // AuditScopeRefusal writes to the audit log that a client with a role has called a topic outside its token's scope.
-func (r *Runtime) AuditScopeRefusal(player, role string, c *protocol.Call) {
+func (r *Runtime) AuditScopeRefusal(player, role string, c *wire.Call) {
 	role = part.RoleName(role)
 	if r.deps.AuditLog == nil || role == "" || role == part.GuestRole {
 		return

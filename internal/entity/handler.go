@@ -12,6 +12,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -372,7 +373,7 @@ func MessageOf(e *envelope.Envelope) part.Message {
 
 // ToMsgpack turns a payload that came as JSON into msgpack, which every client and part can read. An empty payload becomes an empty map.
 func ToMsgpack(p part.Payload) part.Payload {
-	b, err := protocol.Normalize(p)
+	b, err := wire.Normalize(p)
 	if err != nil || len(b) == 0 {
 		return part.EmptyMap
 	}

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Anybody can create guests at no cost, so all their state must expire. A guest's player has an expiry time (its "end"), and so does a room
@@ -28,7 +28,7 @@ func (g *Guests) LatestExpiry(now time.Time) time.Time {
 
 // EndOf returns the expiry time of a stored entity, or zero if it never expires.
 func EndOf(s state.Sections) time.Time {
-	c := protocol.NewCursor(s[state.ExpirySection])
+	c := wire.NewCursor(s[state.ExpirySection])
 	if seconds, _ := c.Int(); seconds != 0 {
 		return time.Unix(seconds, 0)
 	}
@@ -66,7 +66,7 @@ func (r *Runtime) RemoveEnd() {
 
 func (r *Runtime) recordEnd(c *state.Change) {
 	if r.HasEnd() {
-		c.Put(state.ExpirySection, protocol.AppendInt(nil, r.endsAt))
+		c.Put(state.ExpirySection, wire.AppendInt(nil, r.endsAt))
 	}
 }
 

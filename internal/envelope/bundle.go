@@ -3,7 +3,7 @@ package envelope
 import (
 	"encoding/binary"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Bundle adds another Push of the same room to e, which becomes a Push with FlagBundle. Its Offset is the highest of its pushes.
@@ -18,7 +18,7 @@ func (e *Envelope) Bundle(push *Envelope) {
 func (e *Envelope) appendWithLength(dst []byte) []byte {
 	start := len(dst)
 	dst = e.Append(binary.BigEndian.AppendUint32(dst, 0))
-	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-protocol.LengthSize))
+	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-wire.LengthSize))
 	return dst
 }
 
@@ -31,7 +31,7 @@ func (e *Envelope) Pushes(yield func(*Envelope) bool) {
 
 	var push Envelope
 	for frame, rest := CutFrame(e.Payload); frame != nil; frame, rest = CutFrame(rest) {
-		if push.Decode(frame[protocol.LengthSize:]) != nil || !yield(&push) {
+		if push.Decode(frame[wire.LengthSize:]) != nil || !yield(&push) {
 			return
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Marshal encodes a control message: a struct whose fields have msgpack tags. It panics if the type cannot be encoded.
@@ -28,7 +28,7 @@ func Marshal(v any) []byte {
 //
 // A message is bounded only by its bytes (MaxSize) and its depth (protocol.MaxDepth).
 func Unmarshal(b []byte, v any) error {
-	if err := protocol.CheckStructure(b); err != nil { // the library trusts every length that it reads
+	if err := wire.CheckStructure(b); err != nil { // the library trusts every length that it reads
 		return fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 
@@ -68,11 +68,11 @@ func Open[M any](e *Envelope, handle func(m *M)) {
 
 // AppendItem adds a value, usually a tagged struct, to a list in a section of an entity's state. Data directories have this format.
 // Messages use ordinary lists.
-func AppendItem(list []byte, item any) []byte { return protocol.AppendBin(list, Marshal(item)) }
+func AppendItem(list []byte, item any) []byte { return wire.AppendBin(list, Marshal(item)) }
 
 // Items decodes what AppendItem has made. After an error it returns the items decoded so far.
 func Items[T any](list []byte) (items []T, err error) {
-	for c := protocol.NewCursor(list); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(list); len(c.Rest()) > 0; {
 		var item T
 		b, _ := c.Text() // Unmarshal rejects nil
 		if err := Unmarshal(b, &item); err != nil {

@@ -18,7 +18,7 @@ import (
 	"unsafe"
 
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // NodeID identifies one run of a node. A node that restarts under the same name is another node.
@@ -133,18 +133,18 @@ func (e *Envelope) Append(dst []byte) []byte {
 		usedNumbers = trimZeros(usedNumbers)
 	}
 
-	dst = protocol.AppendArray(dst, headFields+len(usedNumbers)+len(usedTexts))
-	dst = protocol.AppendUint(dst, uint64(e.Kind))
-	dst = protocol.AppendUint(dst, uint64(e.Partition))
-	dst = protocol.AppendUint(dst, e.Term)
-	dst = protocol.AppendUint(dst, e.Conn)
-	dst = protocol.AppendStr(dst, e.Key)
-	dst = protocol.AppendBin(dst, e.Payload)
+	dst = wire.AppendArray(dst, headFields+len(usedNumbers)+len(usedTexts))
+	dst = wire.AppendUint(dst, uint64(e.Kind))
+	dst = wire.AppendUint(dst, uint64(e.Partition))
+	dst = wire.AppendUint(dst, e.Term)
+	dst = wire.AppendUint(dst, e.Conn)
+	dst = wire.AppendStr(dst, e.Key)
+	dst = wire.AppendBin(dst, e.Payload)
 	for _, n := range usedNumbers {
-		dst = protocol.AppendUint(dst, n)
+		dst = wire.AppendUint(dst, n)
 	}
 	for _, s := range usedTexts {
-		dst = protocol.AppendStr(dst, s)
+		dst = wire.AppendStr(dst, s)
 	}
 	return dst
 }
@@ -183,16 +183,16 @@ var (
 )
 
 // Decode reads the envelope that fills b. b may be untrusted input. Key and Payload alias b. If Decode returns an error, e must not be
-// used. The error is ErrFormat, ErrKind, or one of protocol.Check. ErrKind does not indicate corruption: the caller skips the message.
+// used. The error is ErrFormat, ErrKind, or one of wire.Check. ErrKind does not indicate corruption: the caller skips the message.
 func (e *Envelope) Decode(b []byte) error {
 	if len(b) > MaxSize {
 		return ErrFormat
 	}
-	if err := protocol.Check(b); err != nil {
+	if err := wire.Check(b); err != nil {
 		return fmt.Errorf("envelope: %w", err)
 	}
 
-	d := decoder{Cursor: protocol.NewCursor(b)}
+	d := decoder{Cursor: wire.NewCursor(b)}
 	n, _ := d.Array() // 0 for anything else
 	d.remaining = n
 
@@ -247,7 +247,7 @@ func (e *Envelope) Decode(b []byte) error {
 
 // decoder reads the elements of an array. Past its end it returns zero values.
 type decoder struct {
-	protocol.Cursor
+	wire.Cursor
 	remaining   int
 	isMalformed bool
 }

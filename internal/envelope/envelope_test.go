@@ -14,6 +14,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -92,7 +93,7 @@ func TestDecode_RejectsTruncation(t *testing.T) {
 		if err := got.Decode(b[:rapid.IntRange(0, len(b)-1).Draw(t, "cut")]); err == nil {
 			t.Fatal("Decode of a truncated envelope = nil, want an error")
 		}
-		if err := got.Decode(append(b, 0xc0)); !errors.Is(err, protocol.ErrTrailing) {
+		if err := got.Decode(append(b, 0xc0)); !errors.Is(err, wire.ErrTrailing) {
 			t.Fatalf("Decode with trailing bytes = %v, want ErrTrailing", err)
 		}
 	})
@@ -126,10 +127,10 @@ func TestTTL_RoundsUp(t *testing.T) {
 func TestDecode_IgnoresUnknownFields(t *testing.T) {
 	e := Envelope{Kind: Call, Key: "player/ann", Claims: "last"}
 	b := e.Append(nil)
-	grown := protocol.AppendArray(nil, fields+2)
+	grown := wire.AppendArray(nil, fields+2)
 	grown = append(grown, b[3:]...) // the array header takes 3 bytes
-	grown = protocol.AppendStr(grown, "new")
-	grown = protocol.AppendMap(grown, 0)
+	grown = wire.AppendStr(grown, "new")
+	grown = wire.AppendMap(grown, 0)
 	var got Envelope
 	before := UnknownFields.Load()
 
@@ -151,17 +152,17 @@ func TestDecode_IgnoresUnknownFields(t *testing.T) {
 
 func TestDecode_RejectsMalformed(t *testing.T) {
 	base := func(kind, part any) []byte {
-		b := protocol.AppendArray(nil, 6)
+		b := wire.AppendArray(nil, 6)
 		for _, v := range []any{kind, part} {
 			switch v := v.(type) {
 			case int:
-				b = protocol.AppendInt(b, int64(v))
+				b = wire.AppendInt(b, int64(v))
 			case string:
-				b = protocol.AppendStr(b, v)
+				b = wire.AppendStr(b, v)
 			}
 		}
-		b = protocol.AppendUint(protocol.AppendUint(b, 0), 0)
-		return protocol.AppendBin(protocol.AppendStr(b, ""), nil)
+		b = wire.AppendUint(wire.AppendUint(b, 0), 0)
+		return wire.AppendBin(wire.AppendStr(b, ""), nil)
 	}
 
 	for name, tt := range map[string]struct {
@@ -175,12 +176,12 @@ func TestDecode_RejectsMalformed(t *testing.T) {
 		"negative kind":    {base(-1, 0), ErrFormat},
 		"text for a kind":  {base("x", 0), ErrFormat},
 		"part too large":   {base(1, 1<<16), ErrFormat},
-		"an empty array":   {protocol.AppendArray(nil, 0), ErrFormat},
-		"five elements":    {append(protocol.AppendArray(nil, 5), 1, 0, 0, 0, 0xa0), ErrFormat},
-		"a map":            {protocol.AppendMap(nil, 0), ErrFormat},
-		"nothing":          {nil, protocol.ErrTruncated},
+		"an empty array":   {wire.AppendArray(nil, 0), ErrFormat},
+		"five elements":    {append(wire.AppendArray(nil, 5), 1, 0, 0, 0, 0xa0), ErrFormat},
+		"a map":            {wire.AppendMap(nil, 0), ErrFormat},
+		"nothing":          {nil, wire.ErrTruncated},
 		"a bomb":           {[]byte{0xdd, 0xff, 0xff, 0xff, 0xff}, nil},
-		"deep":             {bytes.Repeat([]byte{0x91}, 65<<10), protocol.ErrDepth},
+		"deep":             {bytes.Repeat([]byte{0x91}, 65<<10), wire.ErrDepth},
 		"over the maximum": {make([]byte, MaxSize+1), ErrFormat},
 	} {
 		var e Envelope

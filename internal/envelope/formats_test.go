@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -36,7 +37,7 @@ func TestFormats(t *testing.T) {
 	}
 
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "kinds", Encoded: kinds}, envelopetest.Bytes{Name: "flags", Encoded: flags}, full,
-		envelope.NewFrames(ann, 5, frames), envelope.NewHello(ann, node, 5, "host", protocol.Hello{Session: "session", Ref: 3}),
+		envelope.NewFrames(ann, 5, frames), envelope.NewHello(ann, node, 5, "host", wire.Hello{Session: "session", Ref: 3}),
 		envelope.NewGone(ann, 5, envelope.FlagBye), envelope.NewSeen(ann, 5, 7, time.Second),
 		envelope.NewOut(5, envelope.FlagClose, frames), envelope.NewAskSeen(ann, 5), envelope.NewAskOpen(ann, 5, 3, time.Second),
 		envelope.NewAskBacklog(5), envelope.NewBacklog(ann, 5), envelope.NewLifetime(ann),

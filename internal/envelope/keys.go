@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -33,7 +34,7 @@ func AnswerPayload(a part.Answer) []byte {
 	if a.Code == protocol.CodeOK {
 		return a.Payload
 	}
-	return protocol.AppendFailure(nil, a.Text, RetryMS(a))
+	return wire.AppendFailure(nil, a.Text, RetryMS(a))
 }
 
 // RetryMS returns an answer's retry hint in milliseconds; -1 if it has none.
@@ -52,7 +53,7 @@ func AnswerOf(status string, payload []byte) part.Answer {
 		return a
 	}
 
-	if f, ok := protocol.ParseFailure(payload); ok {
+	if f, ok := wire.ParseFailure(payload); ok {
 		a.Text = f.Message
 		if f.HasRetry {
 			a.Retry = time.Duration(f.RetryMS) * time.Millisecond

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // From a gateway to the entity of a player. The receiving node fills in Node.
@@ -18,8 +18,8 @@ func NewFrames(player string, conn uint64, frames []byte) Envelope {
 
 // NewHello reports that a client has sent HELLO. Payload has those fields of the frame that the envelope does not have. The gateway sets
 // Received and Age.
-func NewHello(player string, node NodeID, conn uint64, role string, h protocol.Hello) Envelope {
-	rest := protocol.AppendHello(nil, protocol.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[protocol.LengthSize:]
+func NewHello(player string, node NodeID, conn uint64, role string, h wire.Hello) Envelope {
+	rest := wire.AppendHello(nil, wire.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[wire.LengthSize:]
 	return Envelope{Kind: Hello, Key: player, Node: node, Conn: conn, Role: role, Session: h.Session, Payload: rest}
 }
 
@@ -124,10 +124,10 @@ func (e *Envelope) Answer() part.Answer { return AnswerOf(e.Event, e.Payload) }
 
 // CutFrame returns the first frame of a batch, with its length, and the rest. frame is nil if there is none, or only a part of one.
 func CutFrame(batch []byte) (frame, rest []byte) {
-	if len(batch) < protocol.LengthSize {
+	if len(batch) < wire.LengthSize {
 		return nil, nil
 	}
-	n := protocol.LengthSize + int(binary.BigEndian.Uint32(batch))
+	n := wire.LengthSize + int(binary.BigEndian.Uint32(batch))
 	if n > len(batch) {
 		return nil, nil
 	}

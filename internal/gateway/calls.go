@@ -11,6 +11,7 @@ import (
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -161,8 +162,8 @@ func (c *openCalls) frameOf(call *openCall) []byte {
 }
 
 // parse decodes an open call. Only slow paths need more than the ref, so cutRead does not.
-func (c *openCalls) parse(call *openCall) (parsed protocol.Call, ok bool) {
-	return protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:])
+func (c *openCalls) parse(call *openCall) (parsed wire.Call, ok bool) {
+	return wire.ParseCall(c.frameOf(call)[wire.LengthSize:])
 }
 
 // Bounds for one connection.
@@ -432,7 +433,7 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		drop := false
 		inDoubt := false
-		ref, ok := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
+		ref, ok := wire.Ref(frame[wire.LengthSize:], wire.KindReply)
 		if ok && len(c.open) > 1 && c.open[0].ref == ref && !c.open[0].wasResent { // the usual case, without the search of closeCall
 			c.bytes -= int(c.open[0].size)
 			c.open = c.open[1:]
@@ -449,7 +450,7 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 		}
 
 		if inDoubt {
-			out = protocol.AppendReplyError(out, ref, protocol.CodeUnavailable, "the player's owner is slow", 200)
+			out = wire.AppendReplyError(out, ref, protocol.CodeUnavailable, "the player's owner is slow", 200)
 		}
 		at += len(frame)
 	}
@@ -467,7 +468,7 @@ func (c *openCalls) isBusyReplyForResentCall(ref uint64, frame []byte) bool {
 		!c.open[i].wasResent {
 		return false
 	}
-	r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
+	r, ok := wire.ParseReply(frame[wire.LengthSize:])
 	return ok && r.Status == protocol.CodeBusy
 }
 

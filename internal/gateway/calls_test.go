@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -22,7 +22,7 @@ var (
 func calls(refs ...uint64) []byte {
 	var b []byte
 	for _, r := range refs {
-		b = protocol.AppendCall(b, r, "echo:", "e", nil)
+		b = wire.AppendCall(b, r, "echo:", "e", nil)
 	}
 	return b
 }
@@ -30,7 +30,7 @@ func calls(refs ...uint64) []byte {
 func replies(refs ...uint64) []byte {
 	var b []byte
 	for _, r := range refs {
-		b = protocol.AppendReply(b, r, nil)
+		b = wire.AppendReply(b, r, nil)
 	}
 	return b
 }
@@ -64,7 +64,7 @@ func TestOpenCalls_TrackedUntilReply(t *testing.T) {
 		f.open[i].wasResent = true // sent to a second owner
 	}
 
-	push := protocol.AppendPush(nil, "chat:lobby", 7, "said", nil)
+	push := wire.AppendPush(nil, "chat:lobby", 7, "said", nil)
 	mixed := append(append(replies(1), push...), replies(3)...)
 	if got := f.closeAnsweredCalls(mixed); string(got) != string(mixed) {
 		t.Fatal("closeAnsweredCalls dropped a first reply or a push")
@@ -86,7 +86,7 @@ func TestOpenCalls_BoundsCount(t *testing.T) {
 	var f openCalls
 	var refused []uint64
 	refuse := func(frame []byte) {
-		c, _ := protocol.ParseCall(frame[4:])
+		c, _ := wire.ParseCall(frame[4:])
 		refused = append(refused, c.Ref)
 	}
 	for ref := uint64(1); ref <= maxOpenCalls; ref++ {
@@ -148,7 +148,7 @@ func TestCall_RetryKeepsAge(t *testing.T) {
 		t.Error("isIdle is wrong after calls timed out, want false until timing.RetryGrace has passed")
 	}
 
-	c.admitBytes(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
+	c.admitBytes(now, wire.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
 	if all := c.collectAll(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
 		t.Errorf("collectAll = %v, want the original time for the retry and a new time for the other call", all)
 	}

@@ -25,6 +25,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -51,7 +52,7 @@ type Conn interface {
 // Gateway manages the sockets of one node. Its methods do not block and are safe for concurrent use.
 type Gateway struct {
 	// AfterWelcome, if not nil, is called when a connection has received its WELCOME. It must not block. Set it before the first Hello.
-	AfterWelcome func(c Conn, w protocol.Welcome)
+	AfterWelcome func(c Conn, w wire.Welcome)
 	// Sender decides about resends. Set it before the first Hello.
 	Sender resend.Sender
 
@@ -128,7 +129,7 @@ func (g *Gateway) clusterMillis(local time.Time) uint64 {
 }
 
 // Hello registers a new connection and forwards its HELLO to the player's owner.
-func (g *Gateway) Hello(c Conn, h protocol.Hello) {
+func (g *Gateway) Hello(c Conn, h wire.Hello) {
 	key := envelope.PlayerPrefix + c.Player()
 	now := time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
@@ -211,10 +212,10 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 
 func (g *Gateway) welcome(c Conn, frame []byte) {
 	c.Welcome(frame)
-	if g.AfterWelcome == nil || len(frame) <= protocol.LengthSize {
+	if g.AfterWelcome == nil || len(frame) <= wire.LengthSize {
 		return
 	}
-	if w, ok := protocol.ParseWelcome(frame[protocol.LengthSize:]); ok {
+	if w, ok := wire.ParseWelcome(frame[wire.LengthSize:]); ok {
 		g.AfterWelcome(c, w)
 	}
 }
@@ -268,7 +269,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		sock.hello = nil // this also settles HELLO: a client that got GOAWAY must not take over the session again
 		sock.mu.Unlock()
 		if len(e.Payload) > 4 {
-			if f, ok := protocol.ParseGoaway(e.Payload[4:]); ok {
+			if f, ok := wire.ParseGoaway(e.Payload[4:]); ok {
 				sock.conn.Goaway(f.Code, f.Reason, f.RetryMS)
 				return
 			}
@@ -351,7 +352,7 @@ func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 	frames = sock.calls.closeAnsweredCalls(frames)
 	var marks []envelope.Mark
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		ref, isReply := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
+		ref, isReply := wire.Ref(frame[wire.LengthSize:], wire.KindReply)
 		if end := len(frames) - len(rest); isReply && topics[ref] != "" {
 			marks = append(marks, envelope.Mark{Start: end - len(frame), End: end, Topic: topics[ref]})
 		}

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -44,9 +45,9 @@ func (r *rig) SetInPlay(isInPlay bool) {
 
 func (r *rig) note(to string, frames []byte) {
 	for f, rest := envelope.CutFrame(frames); f != nil; f, rest = envelope.CutFrame(rest) {
-		if reply, ok := protocol.ParseReply(f[4:]); ok {
+		if reply, ok := wire.ParseReply(f[4:]); ok {
 			r.log = append(r.log, fmt.Sprint(to, ":", reply.Ref, "=", reply.Status))
-		} else if ref, ok := protocol.CallRef(f[4:]); ok {
+		} else if ref, ok := wire.CallRef(f[4:]); ok {
 			r.log = append(r.log, fmt.Sprint(to, ":", ref))
 		}
 	}
@@ -90,7 +91,7 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	r := &rig{t: t, link: 1}
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
-	g.Hello(r, protocol.Hello{})
+	g.Hello(r, wire.Hello{})
 	g.Frames(r, calls(1))
 	r.want("no owner yet", "")
 	r.owner(ownerA)
@@ -115,7 +116,7 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	g.Frames(r, calls(4))
 	r.want("a new link", "b:2 b:3 b:4")
 	r.link = 0
-	g.Frames(r, protocol.AppendReplyError(nil, 5, protocol.CodeRateLimited, "", 1))
+	g.Frames(r, wire.AppendReplyError(nil, 5, protocol.CodeRateLimited, "", 1))
 	g.Sweep(time.Now().Add(timing.CallTimeout + time.Millisecond))
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(2)})
 	r.want("no link, then a late reply", "client:2=unavailable client:3=unavailable client:4=unavailable")
@@ -131,7 +132,7 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	r.want("the owner's node has rejected a call", "client:6=busy b:6=busy b:7")
 	r.link++
 	g.Sweep(time.Now())
-	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
+	g.Write(&envelope.Envelope{Conn: 1, Payload: wire.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
 	g.Frames(r, calls(7))
 	r.want("the entity has rejected a duplicate call", "b:7 client:7=unavailable b:7")
 
@@ -145,7 +146,7 @@ func TestWrite_PromisesHeartbeatsBeforeReply(t *testing.T) {
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
 	r.owner(ownerA)
-	g.Hello(r, protocol.Hello{})
+	g.Hello(r, wire.Hello{})
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(1))
 
@@ -159,7 +160,7 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
 	r.owner(ownerA)
-	g.Hello(r, protocol.Hello{})
+	g.Hello(r, wire.Hello{})
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(1))
 	late := time.Now().Add(timing.CallTimeout + time.Millisecond)
@@ -187,7 +188,7 @@ func TestCall_RetryIsCoalesced(t *testing.T) {
 func TestOpenCalls_TimeOutWithOldest(t *testing.T) {
 	r := &rig{t: t}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
-	r.g.Hello(r, protocol.Hello{})
+	r.g.Hello(r, wire.Hello{})
 	now := time.Now()
 	sock := r.g.findSocket(r.ID())
 	sock.calls.admitBytes(now.Add(-timing.CallWithoutOwner), calls(1), nil)
@@ -203,7 +204,7 @@ func TestLogin_TimedFromArrival(t *testing.T) {
 	r := &rig{t: t, link: 1, paused: time.Hour}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.owner(ownerA)
-	r.g.Hello(r, protocol.Hello{})
+	r.g.Hello(r, wire.Hello{})
 	if age := time.Since(time.UnixMilli(int64(r.received))); age < time.Hour || age > 2*time.Hour {
 		t.Errorf("login age = %v, want about 1h", age)
 	}
@@ -214,7 +215,7 @@ func TestSocketCheck_AcceptsOlderTermOnlyWhileCutOff(t *testing.T) {
 		r := &rig{t: t, link: 1}
 		g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 		g.router.Install(&shard.Table{Term: 5, Nodes: []shard.NodeID{ownerA}, IsCutOff: isCutOff})
-		g.Hello(r, protocol.Hello{})
+		g.Hello(r, wire.Hello{})
 		sock := g.findSocket(1)
 		sock.check = &socketCheck{term: 5}
 

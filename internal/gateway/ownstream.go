@@ -2,7 +2,7 @@ package gateway
 
 import (
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // playerPushStream tracks how far a connection has received the player's own stream, the numbered pushes for this player alone. When the
@@ -26,7 +26,7 @@ func (o *playerPushStream) setStartOffsetOnce(offset uint64) {
 // duplicates or out of order. hasGap is true if a push was dropped because one before it is missing.
 func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byte, hasGap bool) {
 	out = filterFrames(frames, func(body []byte) bool {
-		p, isPush := protocol.ParsePush(body)
+		p, isPush := wire.ParsePush(body)
 		switch {
 		case !isPush || len(p.Topic) > 0 || p.Offset == 0:
 			return false
@@ -44,7 +44,7 @@ func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byt
 func filterFrames(frames []byte, shouldDrop func(body []byte) bool) []byte {
 	var out []byte // nil until a frame is left out
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		switch drop := shouldDrop(frame[protocol.LengthSize:]); {
+		switch drop := shouldDrop(frame[wire.LengthSize:]); {
 		case drop && out == nil:
 			out = append(make([]byte, 0, len(frames)), frames[:len(frames)-len(rest)-len(frame)]...)
 		case !drop && out != nil:

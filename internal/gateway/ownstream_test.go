@@ -7,7 +7,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Pushes come twice, late or not at all. The client gets the stream without gaps, and each gap is reported.
@@ -15,7 +15,7 @@ func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var o playerPushStream
-		if out, gap := o.dropDuplicateAndEarlyPushes(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
+		if out, gap := o.dropDuplicateAndEarlyPushes(wire.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
 			t.Fatal("a push before WELCOME was not dropped and reported as a gap")
 		}
 
@@ -32,13 +32,13 @@ func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 			for range rapid.IntRange(1, 4).Draw(t, "frames") {
 				switch offset := rapid.Uint64Range(0, 12).Draw(t, "offset"); rapid.IntRange(0, 3).Draw(t, "kind") {
 				case 0:
-					in = protocol.AppendReply(in, offset+1, part.EmptyMap)
+					in = wire.AppendReply(in, offset+1, part.EmptyMap)
 					sent++
 				case 1:
-					in = protocol.AppendPush(in, "chat:a", offset, "e", part.EmptyMap)
+					in = wire.AppendPush(in, "chat:a", offset, "e", part.EmptyMap)
 					sent++
 				default:
-					in = protocol.AppendPush(in, "", offset, "e", part.EmptyMap)
+					in = wire.AppendPush(in, "", offset, "e", part.EmptyMap)
 					highest = max(highest, offset)
 					if offset == 0 {
 						sent++
@@ -48,8 +48,8 @@ func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 
 			out, gap := o.dropDuplicateAndEarlyPushes(in)
 			for len(out) > 0 {
-				n := protocol.LengthSize + int(out[2])<<8 + int(out[3])
-				if offset, own := ownPush(out[protocol.LengthSize:n]); !own {
+				n := wire.LengthSize + int(out[2])<<8 + int(out[3])
+				if offset, own := ownPush(out[wire.LengthSize:n]); !own {
 					others++
 					sent--
 				} else if last++; offset != last {
@@ -70,7 +70,7 @@ func TestOwnStream_WrittenOnceInOrder(t *testing.T) {
 
 func TestOwnStream_NotCopiedWithoutGaps(t *testing.T) {
 	o := playerPushStream{isStarted: true}
-	in := protocol.AppendReply(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
+	in := wire.AppendReply(wire.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
 	if n := testing.AllocsPerRun(100, func() {
 		o.offset = 0
 		if out, _ := o.dropDuplicateAndEarlyPushes(in); len(out) != len(in) {
@@ -83,6 +83,6 @@ func TestOwnStream_NotCopiedWithoutGaps(t *testing.T) {
 
 // ownPush reports whether a frame is a numbered push of the player's own stream, and returns its offset.
 func ownPush(body []byte) (offset uint64, own bool) {
-	p, ok := protocol.ParsePush(body)
+	p, ok := wire.ParsePush(body)
 	return p.Offset, ok && len(p.Topic) == 0 && p.Offset > 0
 }

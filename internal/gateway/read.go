@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // clientRead is one read from a client's socket, cut into frames.
@@ -28,7 +28,7 @@ func cutRead(data []byte) *clientRead {
 	frames := r.frames[:0]
 	for frame, rest := envelope.CutFrame(data); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		end := len(data) - len(rest)
-		ref, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall)
+		ref, _ := wire.Ref(frame[wire.LengthSize:], wire.KindCall)
 		frames = append(frames, clientFrame{start: uint32(end - len(frame)), end: uint32(end), ref: ref})
 	}
 

@@ -9,13 +9,13 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestCall_RetriedAfterMove(t *testing.T) {
 	var c openCalls
 	now := time.Now()
-	c.admitBytes(now, protocol.AppendCall(nil, 1, "bank:", "deposit", nil), nil)
+	c.admitBytes(now, wire.AppendCall(nil, 1, "bank:", "deposit", nil), nil)
 	c.markSent(c.collectAll()[0].frames)
 	c.detectLoss(now, resend.Path{})
 	for i, want := range []bool{false, true, false} {
@@ -30,7 +30,7 @@ func newWelcomedRig(t *testing.T) *rig {
 	r := &rig{t: t, link: 1}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.owner(ownerA)
-	r.g.Hello(r, protocol.Hello{})
+	r.g.Hello(r, wire.Hello{})
 	r.g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	r.want("the login", "a:hello")
 	return r

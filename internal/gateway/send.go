@@ -10,6 +10,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -193,7 +194,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	}
 
 	sock.calls.expireOldCalls(now, limit, func(ref uint64) {
-		sock.sendRefusalsToClient(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not respond", 500))
+		sock.sendRefusalsToClient(wire.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not respond", 500))
 	})
 	switch h := sock.hello; {
 	case h == nil:

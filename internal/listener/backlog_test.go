@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -52,12 +53,12 @@ func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 
 // numbered returns a push of a stream, with this offset.
 func numbered(offset uint64) []byte {
-	return protocol.AppendPush(nil, "chat:x", offset, "said", part.EmptyMap)
+	return wire.AppendPush(nil, "chat:x", offset, "said", part.EmptyMap)
 }
 
 // pushed sends a push that belongs to no stream and contains the number n.
 func (c *Conn) pushed(class part.Class, topic, key string, n int) {
-	f := protocol.AppendPush(nil, topic, 0, key, protocol.AppendInt(nil, int64(n)))
+	f := wire.AppendPush(nil, topic, 0, key, wire.AppendInt(nil, int64(n)))
 	c.Push(f, []envelope.Mark{{End: len(f), Class: class, Topic: topic, Key: key}})
 }
 
@@ -76,7 +77,7 @@ func heard(t testing.TB, b []byte) (got []string) {
 	t.Helper()
 	for len(b) >= 4 {
 		n := 4 + int(binary.BigEndian.Uint32(b))
-		p, ok := protocol.ParsePush(b[4:n])
+		p, ok := wire.ParsePush(b[4:n])
 		if !ok {
 			t.Fatalf("frame = % x, want PUSH", b[:n])
 		}
@@ -85,7 +86,7 @@ func heard(t testing.TB, b []byte) (got []string) {
 			got = append(got, fmt.Sprint(p.Offset))
 			continue
 		}
-		cur := protocol.NewCursor(p.Payload)
+		cur := wire.NewCursor(p.Payload)
 		number, _ := cur.Int()
 		got = append(got, fmt.Sprintf("%s/%s=%d", p.Topic, p.Event, number))
 	}
@@ -115,7 +116,7 @@ func TestSendQueue_Conflates(t *testing.T) {
 	c.pushed(part.ClassLatest, "b", "n", 5)
 	c.pushed(part.ClassKept, "a", "n", 6)
 	f := append(numbered(4), numbered(5)...) // these are before the marked push
-	f = append(protocol.AppendPush(f, "a", 0, "m", protocol.AppendInt(nil, 7)), numbered(6)...)
+	f = append(wire.AppendPush(f, "a", 0, "m", wire.AppendInt(nil, 7)), numbered(6)...)
 	c.Push(f, []envelope.Mark{{Start: 2 * len(numbered(4)), End: len(f) - len(numbered(6)), Class: part.ClassLatest, Topic: "a", Key: "m"}})
 	want(t, v.open(t, c), "1 2 a/n=4 3 b/n=5 a/n=6 4 5 a/m=7 6")
 
@@ -133,7 +134,7 @@ func TestSendQueue_Conflates(t *testing.T) {
 // Everything else may fill the whole send queue. One byte more closes the connection.
 func TestSendQueue_DropsDroppableFirst(t *testing.T) {
 	const bound = 8 << 10
-	size := len(protocol.AppendPush(nil, "a", 0, "n", protocol.AppendInt(nil, 1))) + markCost
+	size := len(wire.AppendPush(nil, "a", 0, "n", wire.AppendInt(nil, 1))) + markCost
 	for _, over := range []int{0, 1} {
 		c, v := stuck(t, bound)
 		filler := bound/2 - c.queuedBytes() - 2*size + over
@@ -185,7 +186,7 @@ func TestSendQueue_DropsDroppableFirst(t *testing.T) {
 // pushOf returns a push of the stream with n bytes.
 func pushOf(n int) []byte {
 	for text := n; ; text-- {
-		if f := protocol.AppendPush(nil, "chat:x", 2, "said", protocol.AppendBin(nil, make([]byte, text))); len(f) == n {
+		if f := wire.AppendPush(nil, "chat:x", 2, "said", wire.AppendBin(nil, make([]byte, text))); len(f) == n {
 			return f
 		}
 	}
@@ -303,7 +304,7 @@ func TestWriteDeadline_CoversQueuedBytes(t *testing.T) {
 
 // size returns the length of a push that pushed sends.
 func size(topic, key string) int {
-	return len(protocol.AppendPush(nil, topic, 0, key, protocol.AppendInt(nil, 1)))
+	return len(wire.AppendPush(nil, topic, 0, key, wire.AppendInt(nil, 1)))
 }
 
 // checkCounters checks that the queue's counters agree with its content.
@@ -344,7 +345,7 @@ func (q *sendBacklog) checkCounters(t testing.TB) {
 
 // Marked pushes allocate no memory, whether the client reads or not.
 func TestMarks_DoNotAllocate(t *testing.T) {
-	f := protocol.AppendPush(nil, "a", 0, "n", part.EmptyMap)
+	f := wire.AppendPush(nil, "a", 0, "n", part.EmptyMap)
 	marks := []envelope.Mark{{End: len(f), Class: part.ClassLatest, Topic: "a", Key: "n"}}
 	for _, reads := range []bool{true, false} {
 		c, v := stuck(t, 1<<16)
@@ -376,7 +377,7 @@ func TestSlowClient_GetsLatest(t *testing.T) {
 		c := h.only(t)
 		n := 0
 		for ; c.backlog() == 0; n++ {
-			c.Send(protocol.AppendPush(nil, "chat:x", uint64(n+1), "said", protocol.AppendStr(nil, strings.Repeat("x", 2000))))
+			c.Send(wire.AppendPush(nil, "chat:x", uint64(n+1), "said", wire.AppendStr(nil, strings.Repeat("x", 2000))))
 		}
 
 		many := 0

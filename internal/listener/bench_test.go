@@ -11,7 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // noListener is a listener that never accepts a connection.
@@ -25,15 +25,15 @@ func (noListener) Addr() net.Addr            { return &net.TCPAddr{} }
 // needs its own.
 type mirror struct{ out []byte }
 
-func (h *mirror) Hello(c *Conn, _ protocol.Hello) { c.Welcome(welcomeFrame(c.Player())) }
-func (h *mirror) Bye(c *Conn)                     { c.Close() }
-func (h *mirror) Closed(*Conn, Reason)            {}
+func (h *mirror) Hello(c *Conn, _ wire.Hello) { c.Welcome(welcomeFrame(c.Player())) }
+func (h *mirror) Bye(c *Conn)                 { c.Close() }
+func (h *mirror) Closed(*Conn, Reason)        {}
 func (h *mirror) Frames(c *Conn, batch []byte) {
 	h.out = h.out[:0]
 	for len(batch) > 0 {
 		n := frameLen(batch)
-		if call, ok := protocol.ParseCall(batch[4 : 4+n]); ok {
-			h.out = protocol.AppendReply(h.out, call.Ref, call.Payload)
+		if call, ok := wire.ParseCall(batch[4 : 4+n]); ok {
+			h.out = wire.AppendReply(h.out, call.Ref, call.Payload)
 		}
 		batch = batch[4+n:]
 	}
@@ -60,7 +60,7 @@ func BenchmarkEcho(b *testing.B) {
 				out = append(out, call(1000+i, text)...)
 			}
 
-			in := make([]byte, len(protocol.AppendReply(nil, 1000, protocol.AppendStr(nil, text)))*n)
+			in := make([]byte, len(wire.AppendReply(nil, 1000, wire.AppendStr(nil, text)))*n)
 			b.ReportAllocs()
 			for i := 0; i < b.N; i += n {
 				if _, err := p.Conn.Write(out); err != nil {
@@ -103,7 +103,7 @@ func BenchmarkPush(b *testing.B) {
 		b.Fatal(err)
 	}
 
-	f := protocol.AppendPush(nil, "chat:x", 0, "count", protocol.AppendInt(nil, 1000))
+	f := wire.AppendPush(nil, "chat:x", 0, "count", wire.AppendInt(nil, 1000))
 	for name, marks := range map[string][]envelope.Mark{"plain": nil,
 		"latest": {{End: len(f), Class: part.ClassLatest, Topic: "chat:x", Key: "count"}}} {
 		b.Run(name, func(b *testing.B) {

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,16 +22,16 @@ func TestEcho(t *testing.T) {
 	p := dial(t, s)
 	p.send(helloFrame("ann"), call(1, "before welcome"), call(0, "cast"), call(2, "b"))
 
-	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
+	if w, ok := wire.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
 		t.Fatalf("WELCOME = %+v, want player ann", w)
 	}
 
 	p.expectReply(1, "before welcome")
 	p.expectReply(2, "b")
-	p.send(protocol.AppendPing(nil, protocol.AppendStr(nil, "t")))
+	p.send(wire.AppendPing(nil, wire.AppendStr(nil, "t")))
 	b := p.frame()
-	sent, _ := protocol.ParsePong(b)
-	if at, ok := protocol.PongTime(b); !ok || !bytes.Equal(sent, protocol.AppendStr(nil, "t")) ||
+	sent, _ := wire.ParsePong(b)
+	if at, ok := wire.PongTime(b); !ok || !bytes.Equal(sent, wire.AppendStr(nil, "t")) ||
 		time.Since(time.UnixMilli(at)).Abs() > patience {
 		t.Fatalf("frame = % x, want PONG with the PING's payload and the current time", b)
 	}
@@ -41,7 +42,7 @@ func TestEcho(t *testing.T) {
 			c.ID(), c.Player(), c.Role(), c.Text(), c.RemoteAddr())
 	}
 
-	p.send(call(3, "last"), protocol.AppendBye(nil), call(4, "after bye"))
+	p.send(call(3, "last"), wire.AppendBye(nil), call(4, "after bye"))
 	p.expectReply(3, "last")
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonBye || h.byes != 1 || len(h.calls) != 4 {
@@ -58,7 +59,7 @@ func TestFrames_SplitAcrossReads(t *testing.T) {
 	const calls = 300
 	for i := range calls {
 		all = append(all, call(uint64(i+1), strings.Repeat("x", i%7*i%97))...)
-		all = append(all, protocol.AppendPong(nil, nil)...)
+		all = append(all, wire.AppendPong(nil, nil)...)
 	}
 
 	for seed := range tier.Seeds(t, 6, 0) {
@@ -74,7 +75,7 @@ func TestFrames_SplitAcrossReads(t *testing.T) {
 			}
 		}()
 
-		if _, ok := protocol.ParseWelcome(p.frame()); !ok {
+		if _, ok := wire.ParseWelcome(p.frame()); !ok {
 			t.Fatal("the first frame is not WELCOME")
 		}
 		for i := range calls {
@@ -110,7 +111,7 @@ func raw(body ...byte) []byte { return append([]byte{0, 0, 0, byte(len(body))}, 
 
 func TestBinary_RejectsInvalidFrames(t *testing.T) {
 	hello := helloFrame("ann")
-	withV := func(h protocol.Hello) []byte { h.V = 1; return protocol.AppendHello(nil, h) }
+	withV := func(h wire.Hello) []byte { h.V = 1; return wire.AppendHello(nil, h) }
 	tests := []struct {
 		name  string
 		login bool
@@ -118,19 +119,19 @@ func TestBinary_RejectsInvalidFrames(t *testing.T) {
 		code  protocol.Code
 	}{
 		{"call first", false, call(1, "x"), protocol.CodeHelloRequired},
-		{"ping first", false, protocol.AppendPing(nil, nil), protocol.CodeHelloRequired},
+		{"ping first", false, wire.AppendPing(nil, nil), protocol.CodeHelloRequired},
 		{"length 0", false, []byte{0, 0, 0, 0}, protocol.CodeBadFrame},
 		{"16385 before welcome, header only", false, []byte{0, 0, 0x40, 1}, protocol.CodeFrameTooLarge},
 		{"4 GiB", false, []byte{0, 0xff, 0xff, 0xff}, protocol.CodeFrameTooLarge},
 		{"no array", false, raw(0xc0), protocol.CodeBadFrame},
-		{"version 2", false, protocol.AppendHello(nil, protocol.Hello{V: 2, Name: "ann", HasName: true}), protocol.CodeBadVersion},
-		{"no version", false, protocol.AppendHello(nil, protocol.Hello{Name: "ann", HasName: true}), protocol.CodeBadVersion},
-		{"no name", false, withV(protocol.Hello{}), protocol.CodeBadName},
-		{"token instead of name", false, withV(protocol.Hello{Token: "x", HasToken: true}), protocol.CodeBadName},
-		{"bad name", false, withV(protocol.Hello{Name: "a b", HasName: true}), protocol.CodeBadName},
+		{"version 2", false, wire.AppendHello(nil, wire.Hello{V: 2, Name: "ann", HasName: true}), protocol.CodeBadVersion},
+		{"no version", false, wire.AppendHello(nil, wire.Hello{Name: "ann", HasName: true}), protocol.CodeBadVersion},
+		{"no name", false, withV(wire.Hello{}), protocol.CodeBadName},
+		{"token instead of name", false, withV(wire.Hello{Token: "x", HasToken: true}), protocol.CodeBadName},
+		{"bad name", false, withV(wire.Hello{Name: "a b", HasName: true}), protocol.CodeBadName},
 		{"name is a number", false, raw(0x92, 1, 0x82, 0xa1, 'v', 1, 0xa4, 'n', 'a', 'm', 'e', 7), protocol.CodeBadFrame},
 		{"second hello", true, hello, protocol.CodeBadFrame},
-		{"server's kind", true, protocol.AppendReply(nil, 1, nil), protocol.CodeBadFrame},
+		{"server's kind", true, wire.AppendReply(nil, 1, nil), protocol.CodeBadFrame},
 		{"unknown kind", true, raw(0x91, 77), protocol.CodeBadFrame},
 		{"negative ref", true, raw(0x94, 3, 0xff, 0xa0, 0xa0), protocol.CodeBadFrame},
 		{"event is a map", true, raw(0x94, 3, 1, 0xa0, 0x80), protocol.CodeBadFrame},
@@ -211,22 +212,22 @@ func TestTokens(t *testing.T) {
 	})
 
 	for _, tc := range []struct {
-		h    protocol.Hello
+		h    wire.Hello
 		code protocol.Code
 	}{
-		{protocol.Hello{V: 1, Name: "ann", HasName: true}, protocol.CodeBadToken},
-		{protocol.Hello{V: 1, Token: "stolen", HasToken: true}, protocol.CodeBadToken},
-		{protocol.Hello{V: 1, Token: "odd", HasToken: true}, protocol.CodeBadToken},
-		{protocol.Hello{V: 1, Token: "old", HasToken: true}, protocol.CodeExpiredToken},
+		{wire.Hello{V: 1, Name: "ann", HasName: true}, protocol.CodeBadToken},
+		{wire.Hello{V: 1, Token: "stolen", HasToken: true}, protocol.CodeBadToken},
+		{wire.Hello{V: 1, Token: "odd", HasToken: true}, protocol.CodeBadToken},
+		{wire.Hello{V: 1, Token: "old", HasToken: true}, protocol.CodeExpiredToken},
 	} {
 		p := dial(t, s)
-		p.send(protocol.AppendHello(nil, tc.h))
+		p.send(wire.AppendHello(nil, tc.h))
 		p.expectGoaway(tc.code)
 	}
 
 	p := dial(t, s)
-	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "good", HasToken: true, Name: "bob", HasName: true}))
-	if w, _ := protocol.ParseWelcome(p.frame()); w.Player != "ann" {
+	p.send(wire.AppendHello(nil, wire.Hello{V: 1, Token: "good", HasToken: true, Name: "bob", HasName: true}))
+	if w, _ := wire.ParseWelcome(p.frame()); w.Player != "ann" {
 		t.Fatalf("WELCOME = %+v, want the token's player ann", w)
 	}
 	if c := h.only(t); c.Role() != "host" {
@@ -243,19 +244,19 @@ func TestHeldBeforeWelcome(t *testing.T) {
 	c := h.only(t)
 	testkit.Await(t, "the handler has the call sent before WELCOME",
 		func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.calls) == 1 })
-	c.Send(protocol.AppendPush(nil, "chat:x", 1, "said", nil))
-	c.Send(protocol.AppendPush(nil, "chat:x", 2, "said", nil))
+	c.Send(wire.AppendPush(nil, "chat:x", 1, "said", nil))
+	c.Send(wire.AppendPush(nil, "chat:x", 2, "said", nil))
 	c.Welcome(welcomeFrame("ann"))
 	c.Welcome(welcomeFrame("again"))
-	c.Send(protocol.AppendPush(nil, "chat:x", 3, "said", nil))
+	c.Send(wire.AppendPush(nil, "chat:x", 3, "said", nil))
 
-	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
+	if w, ok := wire.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
 		t.Fatalf("first frame = %+v, want WELCOME for ann", w)
 	}
 
 	p.expectReply(1, "early")
 	for i := range uint64(3) {
-		if f, ok := protocol.ParsePush(p.frame()); !ok || f.Offset != i+1 {
+		if f, ok := wire.ParsePush(p.frame()); !ok || f.Offset != i+1 {
 			t.Fatalf("push %+v, want offset %d", f, i+1)
 		}
 	}
@@ -302,10 +303,10 @@ func TestGoawayAndClose(t *testing.T) {
 	p = dial(t, s)
 	p.hello("bob")
 	c = h.only(t)
-	c.Send(protocol.AppendPush(nil, "", 1, "last", nil))
+	c.Send(wire.AppendPush(nil, "", 1, "last", nil))
 	c.Close()
 
-	if f, ok := protocol.ParsePush(p.frame()); !ok || string(f.Event) != "last" {
+	if f, ok := wire.ParsePush(p.frame()); !ok || string(f.Event) != "last" {
 		t.Fatal("the push sent before Close did not arrive")
 	}
 
@@ -342,15 +343,15 @@ func (h *late) Bye(c *Conn) { h.bye <- c }
 func TestBye_WaitsForReplies(t *testing.T) {
 	h := &late{collector: collector{got: make(chan uint64, 4)}, bye: make(chan *Conn, 4)}
 	p := dial(t, start(t, h, nil))
-	p.send(helloFrame("ann"), call(1, "x"), protocol.AppendBye(nil))
-	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
+	p.send(helloFrame("ann"), call(1, "x"), wire.AppendBye(nil))
+	if w, ok := wire.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
 		t.Fatal("the first frame is not WELCOME for ann")
 	}
 
 	c := <-h.bye
-	c.Send(protocol.AppendReply(nil, 1, part.EmptyMap))
+	c.Send(wire.AppendReply(nil, 1, part.EmptyMap))
 	c.Close()
-	if r, ok := protocol.ParseReply(p.frame()); !ok || r.Ref != 1 {
+	if r, ok := wire.ParseReply(p.frame()); !ok || r.Ref != 1 {
 		t.Fatal("the reply to a call before BYE was lost")
 	}
 	p.expectEnd()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gobwas/ws"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -76,8 +77,8 @@ func (c *Conn) wakeReader() {
 }
 
 // buildGoaway returns the GOAWAY frame for e.
-func (c *Conn) buildGoaway(e closeInfo) protocol.Goaway {
-	return protocol.Goaway{Code: e.code, Reason: e.text, RetryMS: e.retryMS, Addrs: c.sampleOtherNodeAddrs()}
+func (c *Conn) buildGoaway(e closeInfo) wire.Goaway {
+	return wire.Goaway{Code: e.code, Reason: e.text, RetryMS: e.retryMS, Addrs: c.sampleOtherNodeAddrs()}
 }
 
 // maxAddrs is the maximum number of node addresses sent to a client.

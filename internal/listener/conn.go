@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/listener/wordmode"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -220,7 +221,7 @@ func (c *Conn) Welcome(frame []byte) {
 	c.lastFrameAt.Store(c.srv.clock.now()) // a client that has waited for WELCOME was not idle
 	c.phase.Store(uint32(phaseLive))
 	owner := c.srv.opt.Owner(c.player)
-	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.sampleOtherNodeAddrs(), c.formatAddrForClient(owner))
+	b := wire.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.sampleOtherNodeAddrs(), c.formatAddrForClient(owner))
 	if o := c.sendQueue; o != nil {
 		b = append(b, o.beforeWelcome...)
 		o.beforeWelcome = nil

@@ -4,41 +4,42 @@ import (
 	"bytes"
 	"time"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // dispatchFrameByKind handles one checked frame of any dialect. It reports whether the frame is a call for the handler.
 func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler bool) {
-	kind, ok := protocol.FrameKind(body)
+	kind, ok := wire.FrameKind(body)
 	switch {
 	case !ok:
 		in.stopWithGoaway(protocol.CodeBadFrame, "the first element is not a frame kind")
-	case !c.hasHello && kind != protocol.KindHello:
+	case !c.hasHello && kind != wire.KindHello:
 		in.stopWithGoaway(protocol.CodeHelloRequired, "the first frame must be HELLO")
 	case !c.hasHello:
 		c.handleHello(in, body)
-	case kind == protocol.KindCall:
-		var call protocol.Call
+	case kind == wire.KindCall:
+		var call wire.Call
 		if !call.Parse(body) {
 			in.stopWithGoaway(protocol.CodeBadFrame, "CALL: a wrongly typed element")
 			return false
 		}
 		return c.admitCall(in, call.Ref)
-	case kind == protocol.KindPing:
-		t, ok := protocol.ParsePing(body)
+	case kind == wire.KindPing:
+		t, ok := wire.ParsePing(body)
 		if !ok {
 			in.stopWithGoaway(protocol.CodeBadFrame, "PING: a broken element")
 		} else if c.chargeRateLimit(in, kind, 0) {
 			own := in.replyBuffer()
-			own.bytes = protocol.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
+			own.bytes = wire.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
 		}
-	case kind == protocol.KindPong:
+	case kind == wire.KindPong:
 		in.wastedFrames++
-	case kind == protocol.KindBye:
+	case kind == wire.KindBye:
 		in.mustStop = true
 		in.gotBye = true
 		in.closeInfo = closeInfo{reason: ReasonBye}
-	case kind == protocol.KindHello:
+	case kind == wire.KindHello:
 		in.stopWithGoaway(protocol.CodeBadFrame, "a second HELLO")
 	default:
 		in.stopWithGoaway(protocol.CodeBadFrame, "a kind that a client may not send")
@@ -55,12 +56,12 @@ func (c *Conn) admitCall(in *readState, ref uint64) bool {
 			text: "the token has expired: log in again"}
 		return false
 	}
-	return !c.srv.rate.IsLimited() || c.chargeRateLimit(in, protocol.KindCall, ref)
+	return !c.srv.rate.IsLimited() || c.chargeRateLimit(in, wire.KindCall, ref)
 }
 
 // chargeRateLimit applies the client's rate limit to a frame and reports whether it is allowed. A call over the limit gets an error reply.
 // Other frames over the limit are dropped and counted.
-func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (isAllowed bool) {
+func (c *Conn) chargeRateLimit(in *readState, kind wire.Kind, ref uint64) (isAllowed bool) {
 	c.chargeInheritedRateUsage(in.now)
 	ok, wait, sustained := c.limiter.tryTake(in.now, c.srv.rate)
 	if ok {
@@ -71,7 +72,7 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 	switch {
 	case sustained:
 		in.stopWithGoaway(protocol.CodeRateLimited, "rate limit exceeded for ten seconds")
-	case kind != protocol.KindCall:
+	case kind != wire.KindCall:
 		c.srv.metrics.dropped[dropPing].Inc()
 	case ref == 0:
 		c.srv.metrics.dropped[dropCast].Inc()
@@ -79,10 +80,10 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 		c.srv.metrics.rateLimited.Inc()
 		own := in.replyBuffer()
 		ms := (wait + int64(time.Millisecond) - 1) / int64(time.Millisecond)
-		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames per second", ms)
+		own.bytes = wire.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames per second", ms)
 		if o := c.limiter.overrun; len(o.refusedReplies) < maxRefusedBytes {
 			before := o.refusedReplies
-			o.refusedReplies = protocol.AppendReplyError(before, ref, protocol.CodeRateLimited, "", -1)
+			o.refusedReplies = wire.AppendReplyError(before, ref, protocol.CodeRateLimited, "", -1)
 			if bytes.HasSuffix(before, o.refusedReplies[len(before):]) { // the client repeats one call without a pause: one entry is enough
 				o.refusedReplies = before
 			}

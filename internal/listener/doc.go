@@ -12,7 +12,7 @@
 // # Promises
 //
 // Input: the [Handler] gets the frames of one connection in the order in which they were sent, from one goroutine at a time. Each frame is
-// complete and validated (protocol.CheckFrame). All complete frames of one read arrive as one batch.
+// complete and validated (wire.CheckFrame). All complete frames of one read arrive as one batch.
 //
 // Output: frames are written in the order of the Send calls. Frames that are sent before WELCOME are queued and sent after it. [Conn.Send]
 // never blocks. It writes what the kernel accepts and puts the rest into the connection's send queue. The send queue is bounded in bytes

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -69,7 +70,7 @@ func (h *strict) move(from ...int) {
 	panic("calls out of order")
 }
 
-func (h *strict) Hello(c *Conn, _ protocol.Hello) {
+func (h *strict) Hello(c *Conn, _ wire.Hello) {
 	h.move(0)
 	h.state = 1
 	if !protocol.ValidPlayer(c.Player()) {
@@ -86,15 +87,15 @@ func (h *strict) Frames(c *Conn, batch []byte) {
 
 	for len(batch) > 0 {
 		n := frameLen(batch)
-		call, ok := protocol.ParseCall(batch[4 : 4+n])
+		call, ok := wire.ParseCall(batch[4 : 4+n])
 		if !ok {
 			panic("no call")
 		}
-		if !c.Text() && protocol.CheckFrame(batch[4:4+n]) != nil {
+		if !c.Text() && wire.CheckFrame(batch[4:4+n]) != nil {
 			panic("unchecked")
 		}
 		h.calls++
-		c.Send(protocol.AppendReply(nil, call.Ref, call.Payload))
+		c.Send(wire.AppendReply(nil, call.Ref, call.Payload))
 		batch = batch[4+n:]
 	}
 }
@@ -107,7 +108,7 @@ func (h *strict) Closed(*Conn, Reason) { h.move(1, 2); h.state = 3 }
 func FuzzBytes(base *testing.F) {
 	f := tier.NewFuzzer(base)
 	hello := helloFrame("ann")
-	f.Add(uint64(1), append(append(append([]byte{}, hello...), call(1, "x")...), protocol.AppendBye(nil)...))
+	f.Add(uint64(1), append(append(append([]byte{}, hello...), call(1, "x")...), wire.AppendBye(nil)...))
 	f.Add(uint64(2), append(append([]byte{}, hello...), raw(0x95, 3, 1, 0xa0, 0xa1, 'e', 0xdd, 0xff, 0xff, 0xff, 0xff)...))
 	f.Add(uint64(3), []byte(`[1,{"v":1,"name":"ann"}]`+"\n"+`[3,1,"echo:","e",{"a":[1,2.5,"x"]}]`+"\n[6,1]\n[9]\n"))
 	f.Add(uint64(4), []byte("hello ann\njoin chat:x\nsay hi\ncall echo: e {\"a\":1}\nagain\nhelp\nping\nbye\n"))
@@ -141,7 +142,7 @@ func FuzzBytes(base *testing.F) {
 			if c.dialect == dialectBinary {
 				for w := tp.wrote; len(w) > 0; {
 					n := frameLen(w)
-					if len(w) < 4+n || protocol.CheckFrame(w[4:4+n]) != nil {
+					if len(w) < 4+n || wire.CheckFrame(w[4:4+n]) != nil {
 						t.Fatalf("output = % x, want valid frames", w)
 					}
 					w = w[4+n:]

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -65,7 +66,7 @@ func TestHello_AbandonedResumeIsDropped(t *testing.T) {
 	})
 
 	p := dial(t, s)
-	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true, Session: "last", Attempt: 2}))
+	p.send(wire.AppendHello(nil, wire.Hello{V: 1, Token: "t", HasToken: true, Session: "last", Attempt: 2}))
 	<-step
 	s.mu.Lock()
 	c := s.all.head

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -254,20 +255,20 @@ func (c *Conn) fillPartialFrame(frameSize int, input []byte) (unread []byte) {
 // handleBinaryInput splits the input into frames of the binary dialect.
 func (c *Conn) handleBinaryInput(in *readState, input []byte) {
 	for len(c.partial) > 0 && len(input) > 0 {
-		want := protocol.LengthSize
+		want := wire.LengthSize
 		if len(c.partial) >= want {
 			want += frameLen(c.partial)
-			if !c.validateFrameLength(in, want-protocol.LengthSize) {
+			if !c.validateFrameLength(in, want-wire.LengthSize) {
 				return
 			}
 		}
 		input = c.fillPartialFrame(want, input)
-		if len(c.partial) == want && want > protocol.LengthSize {
+		if len(c.partial) == want && want > wire.LengthSize {
 			c.handleCompleteFrames(in, c.takeBufferedFrame())
 		}
 	}
 
-	if len(c.partial) == protocol.LengthSize && !c.validateFrameLength(in, frameLen(c.partial)) {
+	if len(c.partial) == wire.LengthSize && !c.validateFrameLength(in, frameLen(c.partial)) {
 		return
 	}
 	if !in.mustStop {
@@ -293,19 +294,19 @@ func (c *Conn) validateFrameLength(in *readState, length int) (isValid bool) {
 func (c *Conn) handleCompleteFrames(in *readState, input []byte) (incomplete []byte) {
 	calls := 0
 	at := 0
-	for !in.mustStop && len(input)-at >= protocol.LengthSize {
+	for !in.mustStop && len(input)-at >= wire.LengthSize {
 		n := frameLen(input[at:])
 		if !c.validateFrameLength(in, n) {
 			break
 		}
 
-		end := at + protocol.LengthSize + n
+		end := at + wire.LengthSize + n
 		if end > len(input) {
 			break
 		}
 
 		in.frames++
-		if c.checkAndDispatchFrame(in, input[at+protocol.LengthSize:end]) {
+		if c.checkAndDispatchFrame(in, input[at+wire.LengthSize:end]) {
 			if calls != at {
 				copy(input[calls:], input[at:end])
 			}
@@ -322,12 +323,12 @@ func (c *Conn) handleCompleteFrames(in *readState, input []byte) (incomplete []b
 
 // checkAndDispatchFrame checks a msgpack frame. It reports whether the frame is a call for the handler.
 func (c *Conn) checkAndDispatchFrame(in *readState, body []byte) (isCallForHandler bool) {
-	var call protocol.Call
+	var call wire.Call
 	if c.hasHello && call.Check(body) {
 		return c.admitCall(in, call.Ref)
 	}
-	if err := protocol.CheckFrame(body); err != nil {
-		ref, isCall := protocol.CallRef(body)
+	if err := wire.CheckFrame(body); err != nil {
+		ref, isCall := wire.CallRef(body)
 		c.rejectMalformedFrame(in, err, ref, isCall)
 		return false
 	}
@@ -336,10 +337,10 @@ func (c *Conn) checkAndDispatchFrame(in *readState, body []byte) (isCallForHandl
 
 // payloadErrorTexts are the ways in which a well-formed payload can be unacceptable, with the text that the client gets.
 var payloadErrorTexts = map[error]string{
-	protocol.ErrValues: "the payload has more than 4,096 values",
-	protocol.ErrDepth:  "the payload has more than 15 levels",
-	protocol.ErrExt:    "the payload has a msgpack ext value, such as a timestamp: send a number or a text instead",
-	protocol.ErrNumber: "the payload has a number beyond 64 bits: send it as a text, or as a float with an exponent such as 2e19",
+	wire.ErrValues: "the payload has more than 4,096 values",
+	wire.ErrDepth:  "the payload has more than 15 levels",
+	wire.ErrExt:    "the payload has a msgpack ext value, such as a timestamp: send a number or a text instead",
+	wire.ErrNumber: "the payload has a number beyond 64 bits: send it as a text, or as a float with an exponent such as 2e19",
 }
 
 // rejectMalformedFrame handles a frame that failed validation. An invalid payload is a bug in a game's client and fails this call alone.
@@ -351,9 +352,9 @@ func (c *Conn) rejectMalformedFrame(in *readState, err error, ref uint64, isCall
 		return
 	}
 	in.wastedFrames++
-	if c.chargeRateLimit(in, protocol.KindCall, ref) && ref != 0 {
+	if c.chargeRateLimit(in, wire.KindCall, ref) && ref != 0 {
 		own := in.replyBuffer()
-		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeInvalid, fault, -1)
+		own.bytes = wire.AppendReplyError(own.bytes, ref, protocol.CodeInvalid, fault, -1)
 	}
 }
 
@@ -399,13 +400,13 @@ func (c *Conn) handleTextInput(in *readState, input []byte) {
 
 // handleJSONFrame appends the frame in a line of JSON to calls, if it is a call for the handler.
 func (c *Conn) handleJSONFrame(in *readState, calls, line []byte) (updatedCalls []byte) {
-	next, err := protocol.FrameFromJSON(calls, line)
+	next, err := wire.FrameFromJSON(calls, line)
 	if err != nil {
-		ref, isCall := protocol.CallRefFromJSON(line)
+		ref, isCall := wire.CallRefFromJSON(line)
 		c.rejectMalformedFrame(in, err, ref, isCall)
 		return calls
 	}
-	if !c.dispatchFrameByKind(in, next[len(calls)+protocol.LengthSize:]) {
+	if !c.dispatchFrameByKind(in, next[len(calls)+wire.LengthSize:]) {
 		return next[:len(calls)]
 	}
 	return next

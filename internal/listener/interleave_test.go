@@ -12,11 +12,11 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func pushTo(topic string, offset, bytes int) []byte {
-	return protocol.AppendPush(nil, topic, uint64(offset), "e", protocol.AppendStr(nil, strings.Repeat("x", bytes)))
+	return wire.AppendPush(nil, topic, uint64(offset), "e", wire.AppendStr(nil, strings.Repeat("x", bytes)))
 }
 
 // bodies splits what the client has got into frames.
@@ -57,7 +57,7 @@ func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 	}
 
 	endedAt := len(v.wrote)
-	c.writeFinalFrame(protocol.AppendGoaway(nil, c.buildGoaway(*c.closeInfo)))
+	c.writeFinalFrame(wire.AppendGoaway(nil, c.buildGoaway(*c.closeInfo)))
 	v.room = 1 << 30
 	c.flushSendQueue()
 
@@ -69,12 +69,12 @@ func TestFlood_DoesNotDelayOtherTopic(t *testing.T) {
 
 	all := bodies(v.wrote)
 	line := uint64(0)
-	if _, isGoaway := protocol.ParseGoaway(all[len(all)-1]); !isGoaway || len(v.wrote)-endedAt > 2*chunkSize {
+	if _, isGoaway := wire.ParseGoaway(all[len(all)-1]); !isGoaway || len(v.wrote)-endedAt > 2*chunkSize {
 		t.Errorf("last frame is GOAWAY = %v after %d bytes, want true within two chunks", isGoaway, len(v.wrote)-endedAt)
 	}
 
 	for _, body := range all {
-		if p, _ := protocol.ParsePush(body); string(p.Topic) == "chat:x" {
+		if p, _ := wire.ParsePush(body); string(p.Topic) == "chat:x" {
 			line++
 			if p.Offset != line {
 				t.Fatalf("chat offset = %d, want %d", p.Offset, line)
@@ -98,7 +98,7 @@ func TestTopicQueues_PreserveOrder(t *testing.T) {
 			topic := "t:" + strconv.Itoa(r.IntN(topics))
 			topicOf[n] = topic
 			push := pushTo(topic, int(n), r.IntN(3000))
-			reply := protocol.AppendReply(nil, n, part.EmptyMap)
+			reply := wire.AppendReply(nil, n, part.EmptyMap)
 			switch r.IntN(8) {
 			case 0:
 				topicOf[n] = ""
@@ -123,8 +123,8 @@ func TestTopicQueues_PreserveOrder(t *testing.T) {
 		last := map[string]uint64{}
 		highest := uint64(0)
 		for _, body := range all {
-			n, isReply := protocol.Ref(body, protocol.KindReply)
-			if p, _ := protocol.ParsePush(body); !isReply {
+			n, isReply := wire.Ref(body, wire.KindReply)
+			if p, _ := wire.ParsePush(body); !isReply {
 				n = p.Offset
 			}
 			if topic := topicOf[n]; n <= last[topic] || topic == "" && n < highest {

@@ -3,7 +3,7 @@ package listener
 import (
 	"io"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // serveOnce does all work that a connection has at this moment, and never blocks. The reader calls it when there is something to read and
@@ -242,7 +242,7 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 
 	var last []byte
 	if e.code != "" && c.dialect != dialectNone {
-		last = protocol.AppendGoaway(nil, c.buildGoaway(e))
+		last = wire.AppendGoaway(nil, c.buildGoaway(e))
 	}
 
 	c.mu.Lock()

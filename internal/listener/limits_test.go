@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -133,11 +134,11 @@ func TestHeartbeat(t *testing.T) {
 	expectPing := func() []byte {
 		t.Helper()
 		s.clock.advance(s.opt.Heartbeat - tick)
-		c.Send(protocol.AppendReply(nil, 1, protocol.AppendStr(nil, "no PING yet")))
+		c.Send(wire.AppendReply(nil, 1, wire.AppendStr(nil, "no PING yet")))
 		p.expectReply(1, "no PING yet")
 
 		s.clock.advance(2 * tick)
-		v, ok := protocol.ParsePing(p.frame())
+		v, ok := wire.ParsePing(p.frame())
 		if !ok {
 			t.Fatal("the frame after the heartbeat interval is not PING")
 		}
@@ -145,7 +146,7 @@ func TestHeartbeat(t *testing.T) {
 	}
 
 	for range 2 { // each reply to a PING keeps the connection open
-		p.send(protocol.AppendPong(nil, expectPing()))
+		p.send(wire.AppendPong(nil, expectPing()))
 		testkit.Await(t, "the server has read PONG", func() bool { return c.lastFrameAt.Load() == s.clock.now() })
 	}
 
@@ -212,7 +213,7 @@ func TestRateLimit_ReportsRejectedCalls(t *testing.T) {
 	p.send(all)
 	var limited []uint64
 	answer := func() bool {
-		r, _ := protocol.ParseReply(p.frame())
+		r, _ := wire.ParseReply(p.frame())
 		if r.Status == protocol.CodeRateLimited {
 			limited = append(limited, r.Ref)
 		}
@@ -252,20 +253,20 @@ func TestRateLimit_RejectsExcessFrames(t *testing.T) {
 
 	var all []byte
 	for range 50 {
-		all = append(all, protocol.AppendPong(nil, nil)...) // does not count against the rate
+		all = append(all, wire.AppendPong(nil, nil)...) // does not count against the rate
 	}
 	for ref := range uint64(5) {
 		all = append(all, call(ref+1, "x")...)
 	}
 
 	all = append(all, call(0, "cast")...)
-	all = append(all, protocol.AppendPing(nil, nil)...)
+	all = append(all, wire.AppendPing(nil, nil)...)
 	p.send(all)
 	p.frame()
 
 	var ok, limited int
 	for range 5 {
-		r, isReply := protocol.ParseReply(p.frame())
+		r, isReply := wire.ParseReply(p.frame())
 		switch {
 		case !isReply:
 			t.Fatal("the frame is not REPLY")
@@ -273,7 +274,7 @@ func TestRateLimit_RejectsExcessFrames(t *testing.T) {
 			ok++
 		case r.Status == protocol.CodeRateLimited:
 			limited++
-			if f, _ := protocol.ParseFailure(r.Payload); f.RetryMS < 1 || f.RetryMS > 1000 {
+			if f, _ := wire.ParseFailure(r.Payload); f.RetryMS < 1 || f.RetryMS > 1000 {
 				t.Fatalf("failure = %+v, want RetryMS from 1 to 1000", f)
 			}
 		}
@@ -286,7 +287,7 @@ func TestRateLimit_RejectsExcessFrames(t *testing.T) {
 		t.Fatalf("dropped casts, pings = %v, %v, want 1, 1", a, b)
 	}
 
-	p.send(protocol.AppendBye(nil))
+	p.send(wire.AppendBye(nil))
 	p.expectEnd()
 }
 
@@ -303,7 +304,7 @@ func TestSlowClientByBytes(t *testing.T) {
 	p.hello("ann")
 
 	c := h.only(t)
-	frame := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, strings.Repeat("x", 8000)))
+	frame := wire.AppendPush(nil, "chat:x", 1, "said", wire.AppendStr(nil, strings.Repeat("x", 8000)))
 	for {
 		h.mu.Lock()
 		over := len(h.closed) > 0
@@ -338,13 +339,13 @@ func TestSlowClientByBytes(t *testing.T) {
 	var last []byte
 	for {
 		body := p.frame()
-		if k, _ := protocol.FrameKind(body); k != protocol.KindPush {
+		if k, _ := wire.FrameKind(body); k != wire.KindPush {
 			last = body
 			break
 		}
 	}
 
-	if g, ok := protocol.ParseGoaway(last); !ok || g.Code != protocol.CodeSlowConsumer {
+	if g, ok := wire.ParseGoaway(last); !ok || g.Code != protocol.CodeSlowConsumer {
 		t.Fatalf("last frame = % x, want GOAWAY slow_consumer", last)
 	}
 	testkit.Await(t, "no connection is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
@@ -386,12 +387,12 @@ func TestSendQueue_PreservesOrder(t *testing.T) {
 				}
 				runtime.Gosched()
 			}
-			c.Send(protocol.AppendPush(nil, "x:", i+1, "e", protocol.AppendStr(nil, strings.Repeat("y", int(i%900)))))
+			c.Send(wire.AppendPush(nil, "x:", i+1, "e", wire.AppendStr(nil, strings.Repeat("y", int(i%900)))))
 		}
 	}()
 
 	for i := range uint64(n) {
-		f, ok := protocol.ParsePush(p.frame())
+		f, ok := wire.ParsePush(p.frame())
 		if !ok || f.Offset != i+1 {
 			t.Fatalf("push offset = %d, want %d", f.Offset, i+1)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"gamed/internal/base/budget"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,7 +22,7 @@ type Undecided interface {
 // pendingLogin is a HELLO whose token cannot be checked yet (see [Undecided]), with the calls that followed it. The handler knows nothing
 // of the connection yet. HelloTimeout bounds the wait.
 type pendingLogin struct {
-	hello     protocol.Hello
+	hello     wire.Hello
 	calls     []byte
 	isDecided atomic.Bool
 }
@@ -31,7 +32,7 @@ const maxPendingCallBytes = 32 << 10
 
 // handleHello checks HELLO and gives it to the handler.
 func (c *Conn) handleHello(in *readState, body []byte) {
-	h, ok := protocol.ParseHello(body)
+	h, ok := wire.ParseHello(body)
 	switch {
 	case !ok:
 		in.stopWithGoaway(protocol.CodeBadFrame, "HELLO: a wrongly typed field")
@@ -56,7 +57,7 @@ var (
 )
 
 // authenticate sets the connection's player and token, or returns why HELLO is rejected.
-func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
+func (c *Conn) authenticate(h wire.Hello) (protocol.Code, error) {
 	o := &c.srv.opt
 	hasOnlyToken := h.HasToken && !h.HasName
 	if o.Authenticate == nil || o.AnyName && !hasOnlyToken {
@@ -92,7 +93,7 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 const maxTokenChecksPerAddr = 128
 
 // deferLoginUntilTokenChecked makes a HELLO wait until its token can be verified.
-func (c *Conn) deferLoginUntilTokenChecked(h protocol.Hello, token Undecided) {
+func (c *Conn) deferLoginUntilTokenChecked(h wire.Hello, token Undecided) {
 	login := &pendingLogin{hello: h}
 	c.attachment = login
 	c.hasHello = true
@@ -144,7 +145,7 @@ func (c *Conn) deliverCallsToHandler(batch []byte) {
 
 // acceptOrRefuseLogin rejects a HELLO, or moves the connection to the phase in which it waits for WELCOME. code and authErr are the results
 // of authenticate.
-func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protocol.Code, authErr error) {
+func (c *Conn) acceptOrRefuseLogin(in *readState, h wire.Hello, code protocol.Code, authErr error) {
 	if authErr != nil {
 		in.stopWithGoaway(code, authErr.Error())
 		return
@@ -192,7 +193,7 @@ func (c *Conn) changePhase(current, next phase) (ok bool) {
 
 // shouldRefuseLogin reports whether a valid HELLO is rejected because of the node: it is draining, or under memory pressure. Under memory
 // pressure, it rejects new sessions first, then all logins.
-func (s *Server) shouldRefuseLogin(h protocol.Hello) (refusal closeInfo, mustRefuse bool) {
+func (s *Server) shouldRefuseLogin(h wire.Hello) (refusal closeInfo, mustRefuse bool) {
 	if newClose := s.shutdownClose.Load(); newClose != nil {
 		return (*newClose)(), true
 	}

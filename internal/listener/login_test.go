@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -32,7 +33,7 @@ func TestHello_WaitsForNewKeys(t *testing.T) {
 
 	login := func(more ...byte) (*peer, func()) {
 		p := dial(t, s)
-		p.send(append(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}), more...))
+		p.send(append(wire.AppendHello(nil, wire.Hello{V: 1, Token: "t", HasToken: true}), more...))
 		testkit.Await(t, "the HELLO waits for the key", func() bool { return len(waiting) == 1 })
 		return p, <-waiting
 	}
@@ -41,7 +42,7 @@ func TestHello_WaitsForNewKeys(t *testing.T) {
 	decided()
 	forged.expectGoaway(protocol.CodeBadToken)
 
-	impatient, decided := login(protocol.AppendBye(nil)...)
+	impatient, decided := login(wire.AppendBye(nil)...)
 	impatient.expectEnd()
 	decided()
 
@@ -50,7 +51,7 @@ func TestHello_WaitsForNewKeys(t *testing.T) {
 	decided()
 	good.send(call(2, "after"))
 
-	if w, ok := protocol.ParseWelcome(good.frame()); !ok || w.Player != "ann" {
+	if w, ok := wire.ParseWelcome(good.frame()); !ok || w.Player != "ann" {
 		t.Fatalf("WELCOME = %+v, want player ann", w)
 	}
 
@@ -70,9 +71,9 @@ func TestBadValue_KeepsConnectionOpen(t *testing.T) {
 	binary := dial(t, s)
 	binary.hello("ann")
 
-	for _, payload := range [][]byte{{0xd6, 0xff, 0, 0, 0, 0}, {0xc7, 2, protocol.ExtJSON, '[', ']'}, {0x81, 0xa1, 'k', 0xd4, 1, 0}} {
-		binary.send(protocol.AppendCall(nil, 1, "echo:", "e", payload))
-		if r, _ := protocol.ParseReply(binary.frame()); r.Status != protocol.CodeInvalid {
+	for _, payload := range [][]byte{{0xd6, 0xff, 0, 0, 0, 0}, {0xc7, 2, wire.ExtJSON, '[', ']'}, {0x81, 0xa1, 'k', 0xd4, 1, 0}} {
+		binary.send(wire.AppendCall(nil, 1, "echo:", "e", payload))
+		if r, _ := wire.ParseReply(binary.frame()); r.Status != protocol.CodeInvalid {
 			t.Errorf("reply to payload % x = %+v, want invalid", payload, r)
 		}
 	}
@@ -98,7 +99,7 @@ func TestTokenChecks_LimitedPerAddress(t *testing.T) {
 	})
 	login := func(from string) *peer {
 		p := dial(t, s)
-		p.send(proxyHeader(from), protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}))
+		p.send(proxyHeader(from), wire.AppendHello(nil, wire.Hello{V: 1, Token: "t", HasToken: true}))
 		return p
 	}
 

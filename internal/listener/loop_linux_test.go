@@ -19,6 +19,7 @@ import (
 
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -38,7 +39,7 @@ type gated struct {
 	order []string
 }
 
-func (h *gated) Hello(c *Conn, hello protocol.Hello) {
+func (h *gated) Hello(c *Conn, hello wire.Hello) {
 	h.mu.Lock()
 	h.order = append(h.order, c.Player())
 	h.mu.Unlock()
@@ -177,7 +178,7 @@ func TestLoop_PrioritizesPlayers(t *testing.T) {
 
 	const crowd = 200
 	for range crowd {
-		dial(t, s).send(protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, HasName: true, Name: "other"}))
+		dial(t, s).send(wire.AppendHello(nil, wire.Hello{V: protocol.Version, HasName: true, Name: "other"}))
 	}
 
 	there := func(n int) func() bool {

@@ -19,6 +19,7 @@ import (
 
 	"gamed/internal/auth"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -98,7 +99,7 @@ type echo struct {
 	mute func(*Conn) bool // returns true for connections that get no WELCOME
 
 	mu     sync.Mutex
-	hellos []protocol.Hello
+	hellos []wire.Hello
 	conns  map[uint64]*Conn
 	calls  []string
 	over   []uint64 // refs of rate-limited calls
@@ -110,10 +111,10 @@ type echo struct {
 func newEcho() *echo { return &echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}} }
 
 func welcomeFrame(player string) []byte {
-	return protocol.AppendWelcome(nil, protocol.Welcome{Player: player, Session: "s", Node: "n"})
+	return wire.AppendWelcome(nil, wire.Welcome{Player: player, Session: "s", Node: "n"})
 }
 
-func (e *echo) Hello(c *Conn, h protocol.Hello) {
+func (e *echo) Hello(c *Conn, h wire.Hello) {
 	e.mu.Lock()
 	e.hellos = append(e.hellos, h)
 	e.conns[c.ID()] = c
@@ -129,8 +130,8 @@ func (e *echo) Frames(c *Conn, batch []byte) {
 
 	for len(batch) > 0 {
 		n := frameLen(batch)
-		call, ok := protocol.ParseCall(batch[4 : 4+n])
-		if r, is := protocol.ParseReply(batch[4 : 4+n]); is && r.Status == protocol.CodeRateLimited {
+		call, ok := wire.ParseCall(batch[4 : 4+n])
+		if r, is := wire.ParseReply(batch[4 : 4+n]); is && r.Status == protocol.CodeRateLimited {
 			batch = batch[4+n:]
 			e.mu.Lock()
 			e.over = append(e.over, r.Ref)
@@ -149,9 +150,9 @@ func (e *echo) Frames(c *Conn, batch []byte) {
 
 		switch {
 		case string(call.Event) == "fail":
-			out.bytes = protocol.AppendReplyError(out.bytes, call.Ref, protocol.CodeForbidden, "no", -1)
+			out.bytes = wire.AppendReplyError(out.bytes, call.Ref, protocol.CodeForbidden, "no", -1)
 		case call.Ref > 0:
-			out.bytes = protocol.AppendReply(out.bytes, call.Ref, call.Payload)
+			out.bytes = wire.AppendReply(out.bytes, call.Ref, call.Payload)
 		}
 	}
 	c.Send(out.bytes)
@@ -299,7 +300,7 @@ func (p *peer) frame() []byte {
 	if _, err := io.ReadFull(p.r, body); err != nil {
 		p.t.Fatalf("read frame: %v", err)
 	}
-	if err := protocol.CheckFrame(body); err != nil {
+	if err := wire.CheckFrame(body); err != nil {
 		p.t.Fatalf("the server sent % x: %v", body, err)
 	}
 	return body
@@ -324,30 +325,30 @@ func (p *peer) expectLine(want string) {
 func (p *peer) hello(name string) {
 	p.t.Helper()
 	p.send(helloFrame(name))
-	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != name {
+	if w, ok := wire.ParseWelcome(p.frame()); !ok || w.Player != name {
 		p.t.Fatalf("ParseWelcome = %+v, %v, want the player named in HELLO", w, ok)
 	}
 }
 
 func helloFrame(name string) []byte {
-	return protocol.AppendHello(nil, protocol.Hello{V: 1, Name: name, HasName: true})
+	return wire.AppendHello(nil, wire.Hello{V: 1, Name: name, HasName: true})
 }
 
 func call(ref uint64, text string) []byte {
-	return protocol.AppendCall(nil, ref, "echo:", "e", protocol.AppendStr(nil, text))
+	return wire.AppendCall(nil, ref, "echo:", "e", wire.AppendStr(nil, text))
 }
 
 func (p *peer) expectReply(ref uint64, text string) {
 	p.t.Helper()
-	r, ok := protocol.ParseReply(p.frame())
-	if want := string(protocol.AppendStr(nil, text)); !ok || r.Ref != ref || r.Status != protocol.CodeOK || string(r.Payload) != want {
+	r, ok := wire.ParseReply(p.frame())
+	if want := string(wire.AppendStr(nil, text)); !ok || r.Ref != ref || r.Status != protocol.CodeOK || string(r.Payload) != want {
 		p.t.Fatalf("ParseReply = %+v, %v, want ref %d with %q", r, ok, ref, text)
 	}
 }
 
-func (p *peer) expectGoaway(code protocol.Code) protocol.Goaway {
+func (p *peer) expectGoaway(code protocol.Code) wire.Goaway {
 	p.t.Helper()
-	g, ok := protocol.ParseGoaway(p.frame())
+	g, ok := wire.ParseGoaway(p.frame())
 	if !ok || g.Code != code {
 		p.t.Fatalf("ParseGoaway = %+v, %v, want %s", g, ok, code)
 	}

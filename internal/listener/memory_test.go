@@ -7,7 +7,7 @@ import (
 
 	"gamed/internal/base/budget"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Each socket stays far below its own limit, but together they would pass the budget.
@@ -25,7 +25,7 @@ func TestSendQueue_SharesMemoryBudget(t *testing.T) {
 		peers[i].hello(fmt.Sprint("deaf", i))
 	}
 
-	push := protocol.AppendPush(nil, "", 0, "e", protocol.AppendStr(nil, strings.Repeat("x", 4000)))
+	push := wire.AppendPush(nil, "", 0, "e", wire.AppendStr(nil, strings.Repeat("x", 4000)))
 	closed := 0
 	for _, c := range s.listConns() {
 		for queued, isClosed := 0, false; queued < each && !isClosed; {

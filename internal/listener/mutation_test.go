@@ -13,24 +13,24 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // species returns valid frames of each dialect, as seeds for mutation.
 func species() [4][][]byte {
-	list := protocol.AppendArray(nil, 40)
+	list := wire.AppendArray(nil, 40)
 	for i := range 40 {
-		list = protocol.AppendInt(list, int64(i)<<i)
+		list = wire.AppendInt(list, int64(i)<<i)
 	}
 
-	payload := protocol.AppendMap(nil, 3)
-	payload = append(protocol.AppendStr(payload, "amount"), protocol.AppendUint(nil, 1<<40)...)
-	payload = append(protocol.AppendStr(payload, "text"), protocol.AppendStr(nil, "grüß dich")...)
-	payload = append(protocol.AppendStr(payload, "list"), list...)
+	payload := wire.AppendMap(nil, 3)
+	payload = append(wire.AppendStr(payload, "amount"), wire.AppendUint(nil, 1<<40)...)
+	payload = append(wire.AppendStr(payload, "text"), wire.AppendStr(nil, "grüß dich")...)
+	payload = append(wire.AppendStr(payload, "list"), list...)
 	binaryFrames := [][]byte{
-		call(7, "x"), protocol.AppendCall(nil, 1<<63, "bank:", "deposit", payload), protocol.AppendCall(nil, 0, "chat:lobby", "say", list),
-		protocol.AppendPing(nil, protocol.AppendUint(nil, 99)), protocol.AppendPong(nil, protocol.AppendInt(nil, -1)), protocol.AppendBye(nil),
-		helloFrame("ann"), protocol.AppendPush(nil, "chat:x", 9, "said", payload), raw(0x93, 3, 0xcf, 0, 0, 0, 0, 0, 0, 0, 1, 0xa0),
+		call(7, "x"), wire.AppendCall(nil, 1<<63, "bank:", "deposit", payload), wire.AppendCall(nil, 0, "chat:lobby", "say", list),
+		wire.AppendPing(nil, wire.AppendUint(nil, 99)), wire.AppendPong(nil, wire.AppendInt(nil, -1)), wire.AppendBye(nil),
+		helloFrame("ann"), wire.AppendPush(nil, "chat:x", 9, "said", payload), raw(0x93, 3, 0xcf, 0, 0, 0, 0, 0, 0, 0, 1, 0xa0),
 	}
 
 	return [4][][]byte{binaryFrames, {
@@ -156,7 +156,7 @@ func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]by
 
 		for w := p.wrote; dialect == 0 && len(w) > 0; {
 			k := frameLen(w)
-			if len(w) < 4+k || protocol.CheckFrame(w[4:4+k]) != nil {
+			if len(w) < 4+k || wire.CheckFrame(w[4:4+k]) != nil {
 				return "the server wrote an invalid frame"
 			}
 			w = w[4+k:]

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/base/timing"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // A machine that loses power does not close its connections, so a client can detect the failure only by a timeout. The node therefore
@@ -19,8 +19,8 @@ const (
 )
 
 var (
-	pulseFrame   = protocol.AppendPulse(nil, timing.ClientHeartbeat.Milliseconds())
-	noPulseFrame = protocol.AppendPulse(nil, 0)
+	pulseFrame   = wire.AppendPulse(nil, timing.ClientHeartbeat.Milliseconds())
+	noPulseFrame = wire.AppendPulse(nil, 0)
 )
 
 // pulseMode says whether the node has promised the client a heartbeat: at least one frame in each announced interval.

@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/base/timing"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // slowLogin is a handler that leaves WELCOME to the test.
@@ -18,12 +18,12 @@ type slowLogin struct {
 	hellos chan *Conn
 }
 
-func (h slowLogin) Hello(c *Conn, _ protocol.Hello) { h.hellos <- c }
+func (h slowLogin) Hello(c *Conn, _ wire.Hello) { h.hellos <- c }
 
 func (p *peer) expectPulse(wantMS int64) {
 	p.t.Helper()
 	body := p.frame()
-	if withinMS, ok := protocol.ParsePulse(body); !ok || withinMS != wantMS {
+	if withinMS, ok := wire.ParsePulse(body); !ok || withinMS != wantMS {
 		p.t.Fatalf("frame = % x, want PULSE %d", body, wantMS)
 	}
 }
@@ -34,7 +34,7 @@ func TestHeartbeat_SentOnlyWhenIdle(t *testing.T) {
 	t.Parallel()
 	h := slowLogin{newEcho(), make(chan *Conn, 1)}
 	p := dial(t, start(t, h, nil))
-	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.send(wire.AppendHello(nil, wire.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
 	c := <-h.hellos
 	clock := c.srv.clock
 	clock.advance(loginPulseDelay + tick)
@@ -87,7 +87,7 @@ func BenchmarkPulse(b *testing.B) {
 	h := newEcho()
 	s := start(b, h, nil)
 	p := dial(b, s)
-	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.send(wire.AppendHello(nil, wire.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
 	p.frame()
 	c := h.only(b)
 	c.SetInPlay(true)

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/base/budget"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -29,7 +30,7 @@ func TestRateLimit_SurvivesReconnect(t *testing.T) {
 
 				for ref := range uint64(10) {
 					p.send(call(ref+1, "x"))
-					if r, ok := protocol.ParseReply(p.frame()); ok && r.Status == protocol.CodeOK {
+					if r, ok := wire.ParseReply(p.frame()); ok && r.Status == protocol.CodeOK {
 						passed++
 					}
 				}
@@ -86,9 +87,9 @@ func TestShedding(t *testing.T) {
 
 	enter := func(session string) (welcome bool) {
 		p := dial(t, s)
-		p.send(protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, Name: "bob", HasName: true, Session: session}))
+		p.send(wire.AppendHello(nil, wire.Hello{V: protocol.Version, Name: "bob", HasName: true, Session: session}))
 		b := p.frame()
-		if g, ok := protocol.ParseGoaway(b); ok {
+		if g, ok := wire.ParseGoaway(b); ok {
 			if g.Code != protocol.CodeUnavailable || g.RetryMS < 2000 {
 				t.Errorf("GOAWAY = %+v, want unavailable with RetryMS of at least 2000", g)
 			}

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -43,7 +44,7 @@ func (c *Conn) writeInClientDialect(frames []byte) {
 // held.
 func (c *Conn) appendInDialect(dst, frames []byte) []byte {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		body := frame[protocol.LengthSize:]
+		body := frame[wire.LengthSize:]
 		var (
 			next []byte
 			err  error
@@ -113,9 +114,9 @@ func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 			m = marks[0]
 			marks = marks[1:]
 			hasTopic = true
-		case c.isInterleaved && at+protocol.LengthSize <= len(frames):
-			m.End = min(at+protocol.LengthSize+frameLen(frames[at:]), len(frames))
-			push, isPush := protocol.ParsePush(frames[at+protocol.LengthSize : m.End])
+		case c.isInterleaved && at+wire.LengthSize <= len(frames):
+			m.End = min(at+wire.LengthSize+frameLen(frames[at:]), len(frames))
+			push, isPush := wire.ParsePush(frames[at+wire.LengthSize : m.End])
 			m.Topic = string(push.Topic)
 			hasTopic = isPush
 		case len(marks) > 0:

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/base/logging"
 	"gamed/internal/base/wait"
 	"gamed/internal/listener/wordmode"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -27,7 +28,7 @@ import (
 type Handler interface {
 	// Hello starts a connection. Version, name and token have been validated. h may be retained. Reply with c.Welcome or c.Goaway, now or
 	// later.
-	Hello(c *Conn, h protocol.Hello)
+	Hello(c *Conn, h wire.Hello)
 	// Frames delivers one or more complete, validated CALL frames, each with a length prefix. They may arrive before WELCOME. batch is
 	// valid only during the call.
 	//
@@ -298,7 +299,7 @@ func (s *Server) pingOrCloseIfIdle(c *Conn, now, lastFrameAt int64) (nextCheck i
 	if ping := lastFrameAt + int64(s.opt.Heartbeat); c.dialect != dialectWords && c.pingedFor != uint32(lastFrameAt) {
 		if now >= ping {
 			c.pingedFor = uint32(lastFrameAt)
-			c.Send(protocol.AppendPing(nil, protocol.AppendInt(nil, now/int64(time.Millisecond))))
+			c.Send(wire.AppendPing(nil, wire.AppendInt(nil, now/int64(time.Millisecond))))
 		} else {
 			next = ping
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -197,7 +198,7 @@ func TestServer_ConcurrentUse(t *testing.T) {
 	var others sync.WaitGroup
 	for range 2 {
 		others.Go(func() {
-			push := protocol.AppendPush(nil, "x:", 0, "e", make([]byte, 100))
+			push := wire.AppendPush(nil, "x:", 0, "e", make([]byte, 100))
 			for n := 0; ; n++ {
 				select {
 				case <-stop:

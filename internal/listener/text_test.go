@@ -11,6 +11,7 @@ import (
 
 	"gamed/internal/listener/wordmode"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -36,7 +37,7 @@ func TestJSONLines(t *testing.T) {
 		t.Fatal("Text = false for a JSON connection, want true")
 	}
 
-	c.Send(protocol.AppendPush(protocol.AppendPush(nil, "chat:x", 7, "said", protocol.AppendBin(nil, []byte("hi"))), "", 0, "e", nil))
+	c.Send(wire.AppendPush(wire.AppendPush(nil, "chat:x", 7, "said", wire.AppendBin(nil, []byte("hi"))), "", 0, "e", nil))
 	p.expectLine(`[5,"chat:x",7,"said","aGk="]`)
 	p.expectLine(`[5,"",0,"e",null]`)
 	p.send([]byte("[9]\n"))
@@ -99,10 +100,10 @@ func TestPayload_OverLimit(t *testing.T) {
 	for _, bad := range []string{deep, wide} {
 		payload := append(bytes.Repeat([]byte{0x91}, 17), 0)
 		if bad == wide {
-			payload = append(protocol.AppendArray(nil, 4097), make([]byte, 4097)...)
+			payload = append(wire.AppendArray(nil, 4097), make([]byte, 4097)...)
 		}
-		b.send(protocol.AppendCall(nil, 5, "echo:", "e", payload))
-		if r, ok := protocol.ParseReply(b.frame()); !ok || r.Ref != 5 || r.Status != protocol.CodeInvalid {
+		b.send(wire.AppendCall(nil, 5, "echo:", "e", payload))
+		if r, ok := wire.ParseReply(b.frame()); !ok || r.Ref != 5 || r.Status != protocol.CodeInvalid {
 			t.Fatalf("reply = %+v, want invalid for ref 5", r)
 		}
 		b.send(call(6, "x"))
@@ -164,9 +165,9 @@ func TestWords(t *testing.T) {
 	p.expectLine("+ok")
 
 	c := h.only(t)
-	c.Send(protocol.AppendPush(nil, "chat:lobby", 3, "said", part.NewMap().Text("text", "hi\x1b\n").Payload()))
-	c.Send(protocol.AppendPush(nil, "chat:other", 3, "said", part.NewMap().Text("text", "elsewhere").Payload()))
-	c.Send(protocol.AppendPush(nil, "", 0, "degraded", part.EmptyMap))
+	c.Send(wire.AppendPush(nil, "chat:lobby", 3, "said", part.NewMap().Text("text", "hi\x1b\n").Payload()))
+	c.Send(wire.AppendPush(nil, "chat:other", 3, "said", part.NewMap().Text("text", "elsewhere").Payload()))
+	c.Send(wire.AppendPush(nil, "", 0, "degraded", part.EmptyMap))
 	p.expectLine(`< chat:lobby said {"text":"hi\u001b\n"}`)
 	p.expectLine(`< chat:other said {"text":"elsewhere"}`)
 	p.expectLine("< - degraded {}")
@@ -318,10 +319,10 @@ func TestWords_RepliesInOrder(t *testing.T) {
 		refs = append(refs, <-h.got)
 	}
 
-	h.conn.Send(protocol.AppendReply(nil, refs[2], protocol.AppendInt(nil, 3)))
-	h.conn.Send(protocol.AppendReplyError(nil, refs[1], protocol.CodeBusy, "two", 5))
-	h.conn.Send(protocol.AppendPush(nil, "x:", 1, "e", nil))
-	h.conn.Send(protocol.AppendReply(nil, refs[0], protocol.AppendInt(nil, 1)))
+	h.conn.Send(wire.AppendReply(nil, refs[2], wire.AppendInt(nil, 3)))
+	h.conn.Send(wire.AppendReplyError(nil, refs[1], protocol.CodeBusy, "two", 5))
+	h.conn.Send(wire.AppendPush(nil, "x:", 1, "e", nil))
+	h.conn.Send(wire.AppendReply(nil, refs[0], wire.AppendInt(nil, 1)))
 
 	for _, want := range []string{"< x: e null", "+ok 1", "-busy two", "+ok pong", "+ok 3"} {
 		p.expectLine(want)
@@ -337,7 +338,7 @@ func TestWords_RepliesInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	h.conn.Send(protocol.AppendReply(nil, ref, nil))
+	h.conn.Send(wire.AppendReply(nil, ref, nil))
 	p.expectLine("+ok null")
 	p.expectEnd()
 }
@@ -349,7 +350,7 @@ func TestWords_ByeWaitsForReplies(t *testing.T) {
 	p.send([]byte("hello ann\ncall a: one\ncall a: two\nbye\n"))
 	p.expectLine(`+ok {"player":"ann","node":"n"}`)
 	one, two := <-h.got, <-h.got
-	h.conn.Send(protocol.AppendReply(nil, one, protocol.AppendInt(nil, 1)))
+	h.conn.Send(wire.AppendReply(nil, one, wire.AppendInt(nil, 1)))
 	p.expectLine("+ok 1")
 
 	select {
@@ -358,7 +359,7 @@ func TestWords_ByeWaitsForReplies(t *testing.T) {
 	default:
 	}
 
-	h.conn.Send(protocol.AppendReply(nil, two, protocol.AppendInt(nil, 2)))
+	h.conn.Send(wire.AppendReply(nil, two, wire.AppendInt(nil, 2)))
 	p.expectLine("+ok 2")
 	p.expectEnd()
 	<-h.bye
@@ -393,13 +394,13 @@ type collector struct {
 	got  chan uint64
 }
 
-func (h *collector) Hello(c *Conn, _ protocol.Hello) { h.conn = c; c.Welcome(welcomeFrame(c.Player())) }
-func (h *collector) Bye(c *Conn)                     { c.Close() }
-func (h *collector) Closed(*Conn, Reason)            {}
+func (h *collector) Hello(c *Conn, _ wire.Hello) { h.conn = c; c.Welcome(welcomeFrame(c.Player())) }
+func (h *collector) Bye(c *Conn)                 { c.Close() }
+func (h *collector) Closed(*Conn, Reason)        {}
 func (h *collector) Frames(_ *Conn, batch []byte) {
 	for len(batch) > 0 {
 		n := frameLen(batch)
-		if call, ok := protocol.ParseCall(batch[4 : 4+n]); ok {
+		if call, ok := wire.ParseCall(batch[4 : 4+n]); ok {
 			h.got <- call.Ref
 		}
 		batch = batch[4+n:]

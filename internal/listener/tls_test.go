@@ -25,6 +25,7 @@ import (
 
 	"gamed/internal/auth"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -226,7 +227,7 @@ func TestTLSSlowClient(t *testing.T) {
 	p.hello("ann")
 
 	c := h.only(t)
-	frame := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, strings.Repeat("x", 8000)))
+	frame := wire.AppendPush(nil, "chat:x", 1, "said", wire.AppendStr(nil, strings.Repeat("x", 8000)))
 	testkit.Await(t, "the connection is closed", func() bool {
 		for range 10 {
 			c.Send(frame)
@@ -242,7 +243,7 @@ func TestTLSSlowClient(t *testing.T) {
 
 	for { // everything that was encrypted arrives in order, then GOAWAY
 		body := p.frame()
-		if g, ok := protocol.ParseGoaway(body); ok {
+		if g, ok := wire.ParseGoaway(body); ok {
 			if g.Code != protocol.CodeSlowConsumer {
 				t.Fatalf("GOAWAY = %+v, want slow_consumer", g)
 			}

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // sealer writes a TLS client's records itself, so that it can send what crypto/tls does not send: requests for new keys.
@@ -101,7 +101,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 		for range 10 { // crypto/tls accepts at most 16 in a row
 			b = append(b, keys.update()...)
 		}
-		b = append(b, keys.record(23, protocol.AppendPong(nil, nil))...)
+		b = append(b, keys.record(23, wire.AppendPong(nil, nil))...)
 		if _, err := under.Write(b); err != nil {
 			break
 		}

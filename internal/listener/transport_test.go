@@ -15,6 +15,7 @@ import (
 
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -38,7 +39,7 @@ func TestSendQueue_DrainsExactBytes(t *testing.T) {
 		for j := range text {
 			text[j] = byte(r.Uint32())
 		}
-		want = protocol.AppendPush(want, "x:", i+1, "e", protocol.AppendBin(nil, text))
+		want = wire.AppendPush(want, "x:", i+1, "e", wire.AppendBin(nil, text))
 	}
 
 	sent := make(chan struct{})
@@ -149,7 +150,7 @@ func TestChurn(t *testing.T) {
 				h.mu.Unlock()
 
 				for i, c := range all {
-					c.Send(protocol.AppendPush(nil, "", 0, c.Player(), nil))
+					c.Send(wire.AppendPush(nil, "", 0, c.Player(), nil))
 					if i%64 == 0 {
 						runtime.Gosched()
 					}
@@ -211,7 +212,7 @@ func visit(s *Server, name string, how int) error {
 		if _, err := io.ReadFull(conn, body); err != nil {
 			return err
 		}
-		if f, ok := protocol.ParsePush(body); ok && string(f.Event) != name {
+		if f, ok := wire.ParsePush(body); ok && string(f.Event) != name {
 			return fmt.Errorf("got a push for %s", f.Event)
 		} else if !ok && !bytes.Contains(body, []byte(name)) {
 			return fmt.Errorf("got a frame of somebody else: %q", body)
@@ -222,7 +223,7 @@ func visit(s *Server, name string, how int) error {
 	case 0:
 		_ = conn.(*net.TCPConn).SetLinger(0)
 	case 1:
-		_, err = conn.Write(protocol.AppendBye(nil))
+		_, err = conn.Write(wire.AppendBye(nil))
 	}
 	return err
 }
@@ -270,7 +271,7 @@ func TestShutdownOfThousands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if g, ok := protocol.ParseGoaway(b[4:]); !ok || g.Code != protocol.CodeShutdown || g.RetryMS != 5 {
+		if g, ok := wire.ParseGoaway(b[4:]); !ok || g.Code != protocol.CodeShutdown || g.RetryMS != 5 {
 			t.Fatalf("GOAWAY = %+v, want shutdown with RetryMS 5", g)
 		}
 		_ = conn.Close()

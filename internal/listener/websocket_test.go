@@ -14,6 +14,7 @@ import (
 	"github.com/gobwas/ws"
 	"github.com/gobwas/ws/wsflate"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -109,7 +110,7 @@ func small(text string) string {
 	return strings.TrimSuffix(b.String(), "\x00\x00\xff\xff")
 }
 
-func body(frame []byte) string { return string(frame[protocol.LengthSize:]) }
+func body(frame []byte) string { return string(frame[wire.LengthSize:]) }
 
 func TestWebSocket(t *testing.T) {
 	t.Run("JSON", func(t *testing.T) {
@@ -132,14 +133,14 @@ func TestWebSocket(t *testing.T) {
 		h := newEcho()
 		p := browse(t, start(t, h, nil))
 		p.send(webFrame(webBinary, body(helloFrame("ann"))))
-		if w, ok := protocol.ParseWelcome([]byte(p.message(webBinary))); !ok || w.Player != "ann" {
+		if w, ok := wire.ParseWelcome([]byte(p.message(webBinary))); !ok || w.Player != "ann" {
 			t.Fatalf("ParseWelcome = %+v, %v, want player ann", w, ok)
 		}
 
 		long := strings.Repeat("x", 60_000)
 		for i, text := range []string{"", "short", strings.Repeat("y", 200), long} {
 			p.send(webFrame(webBinary, body(call(uint64(i+1), text))))
-			p.expectMessage(webBinary, body(protocol.AppendReply(nil, uint64(i+1), protocol.AppendStr(nil, text))))
+			p.expectMessage(webBinary, body(wire.AppendReply(nil, uint64(i+1), wire.AppendStr(nil, text))))
 		}
 
 		p.send(webFrame(webClose, "\x03\xe9bye"))

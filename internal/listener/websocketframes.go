@@ -6,6 +6,7 @@ import (
 
 	"github.com/gobwas/ws"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -241,7 +242,7 @@ func (c *Conn) handleWebSocketControl(in *readState, op ws.OpCode, payload []byt
 	in.frames++
 	switch op {
 	case ws.OpPing:
-		if c.chargeRateLimit(in, protocol.KindPing, 0) {
+		if c.chargeRateLimit(in, wire.KindPing, 0) {
 			in.pongs = appendWebSocketFrame(in.pongs, ws.OpPong, false, payload)
 		}
 	case ws.OpPong:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/gobwas/ws"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // wireFormat is everything that decides which bytes a client gets for a frame.
@@ -20,7 +20,7 @@ type wireFormat struct {
 // appendFrame converts the body of a binary frame, and appends the result.
 func (f wireFormat) appendFrame(dst, body []byte) (_ []byte, err error) {
 	if f.dialect == dialectJSON {
-		return protocol.FrameToJSON(dst, body)
+		return wire.FrameToJSON(dst, body)
 	}
 	if f.dialect == dialectWebBinary {
 		return f.appendMessage(dst, ws.OpBinary, body), nil
@@ -28,7 +28,7 @@ func (f wireFormat) appendFrame(dst, body []byte) (_ []byte, err error) {
 
 	line := getBuffer()
 	defer putBuffer(line)
-	if line.bytes, err = protocol.FrameToJSON(line.bytes, body); err != nil {
+	if line.bytes, err = wire.FrameToJSON(line.bytes, body); err != nil {
 		return dst, err
 	}
 	return f.appendMessage(dst, ws.OpText, line.bytes[:len(line.bytes)-1]), nil
@@ -52,7 +52,7 @@ func (f wireFormat) compresses(message []byte) bool {
 
 // isWorthCaching reports whether a frame is expensive to convert, and may go to other clients too.
 func (f wireFormat) isWorthCaching(body []byte) bool {
-	isPush := len(body) > 1 && body[1] == byte(protocol.KindPush)
+	isPush := len(body) > 1 && body[1] == byte(wire.KindPush)
 	return f.compresses(body) || isPush && f.dialect != dialectWebBinary
 }
 

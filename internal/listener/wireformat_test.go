@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func pushBodyOfSize(offset uint64, size int) []byte {
-	return protocol.AppendPush(nil, "trivia:a", offset, "stage", protocol.AppendStr(nil, strings.Repeat("x", size)))[protocol.LengthSize:]
+	return wire.AppendPush(nil, "trivia:a", offset, "stage", wire.AppendStr(nil, strings.Repeat("x", size)))[wire.LengthSize:]
 }
 
 func (c *frameCache) usage() (frames, size int) {

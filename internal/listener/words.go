@@ -2,18 +2,18 @@ package listener
 
 import (
 	"gamed/internal/listener/wordmode"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // handleCommandLine handles one line of word mode. If it makes a call, its CALL frame is appended to calls.
 func (c *Conn) handleCommandLine(in *readState, calls, line []byte) (updatedCalls []byte) {
 	switch step := c.words.Execute(string(line), c.hasHello); step.Kind {
 	case wordmode.Reply:
-		if c.chargeRateLimit(in, protocol.KindPing, 0) {
+		if c.chargeRateLimit(in, wire.KindPing, 0) {
 			c.writeAfterPendingAnswers(step.Text)
 		}
 	case wordmode.Hello:
-		c.handleHello(in, step.Frame[protocol.LengthSize:])
+		c.handleHello(in, step.Frame[wire.LengthSize:])
 	case wordmode.Call:
 		if c.admitCall(in, step.Ref) {
 			return append(calls, step.Frame...)

@@ -13,6 +13,7 @@ import (
 	"gamed/games/echo"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -37,7 +38,7 @@ func newAsker(t testing.TB, nodes ...*running) *asker {
 		}
 	}
 
-	a := &asker{raw: rawDial(t, nodes[0], protocol.Hello{Name: name}), in: make([]byte, 64<<10)}
+	a := &asker{raw: rawDial(t, nodes[0], wire.Hello{Name: name}), in: make([]byte, 64<<10)}
 	if err := a.c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -47,14 +48,14 @@ func newAsker(t testing.TB, nodes ...*running) *asker {
 	return a
 }
 
-var payload = protocol.AppendBin(nil, make([]byte, 62))
+var payload = wire.AppendBin(nil, make([]byte, 62))
 
 // ask sends one batch of calls and reads the replies.
 func (a *asker) ask() {
 	a.out = a.out[:0]
 	for range depth {
 		a.ref++
-		a.out = protocol.AppendCall(a.out, a.ref, echo.Topic, "e", payload)
+		a.out = wire.AppendCall(a.out, a.ref, echo.Topic, "e", payload)
 	}
 
 	a.write(a.out)
@@ -65,12 +66,12 @@ func (a *asker) ask() {
 		}
 
 		have += n
-		for have-at >= protocol.LengthSize {
-			end := at + protocol.LengthSize + int(binary.BigEndian.Uint32(a.in[at:]))
+		for have-at >= wire.LengthSize {
+			end := at + wire.LengthSize + int(binary.BigEndian.Uint32(a.in[at:]))
 			if end > have {
 				break
 			}
-			if r, ok := protocol.ParseReply(a.in[at+protocol.LengthSize : end]); !ok || r.Status != protocol.CodeOK {
+			if r, ok := wire.ParseReply(a.in[at+wire.LengthSize : end]); !ok || r.Status != protocol.CodeOK {
 				a.t.Fatalf("frame = %x, want a REPLY with status ok", a.in[at:end])
 			}
 			at = end

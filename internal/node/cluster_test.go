@@ -14,6 +14,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -161,8 +162,8 @@ func chatKey(name string) string   { return "chat/" + name }
 
 func TestLogin_OnOtherNodeReplacesFirst(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
-	one := rawDial(t, nodes[0], protocol.Hello{Name: "ann"})
-	two := rawDial(t, nodes[1], protocol.Hello{Name: "ann", Session: one.welcome.Session})
+	one := rawDial(t, nodes[0], wire.Hello{Name: "ann"})
+	two := rawDial(t, nodes[1], wire.Hello{Name: "ann", Session: one.welcome.Session})
 	if !two.welcome.Resumed {
 		t.Fatal("Resumed = false, want true")
 	}
@@ -172,7 +173,7 @@ func TestLogin_OnOtherNodeReplacesFirst(t *testing.T) {
 		if err != nil {
 			t.Fatalf("waiting for GOAWAY: %v", err)
 		}
-		if g, ok := protocol.ParseGoaway(body); ok {
+		if g, ok := wire.ParseGoaway(body); ok {
 			if g.Code != protocol.CodeReplaced || g.RetryMS != -1 {
 				t.Fatalf("GOAWAY = %+v, want replaced with RetryMS -1", g)
 			}

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/store/postgres"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -61,7 +62,7 @@ func TestDatabase_FailoverToLaggingStandby(t *testing.T) {
 	})[0]
 	dial(t, "ann", n).deposit(5)
 	want := stored(t, primary, url, "ann")
-	bob := rawDial(t, n, protocol.Hello{Name: "bob"})
+	bob := rawDial(t, n, wire.Hello{Name: "bob"})
 	primary.SQL(t, url, "ALTER SYSTEM SET default_transaction_read_only = on")
 	primary.SQL(t, url, "SELECT pg_reload_conf()")
 	testkit.Await(t, "the demotion to be reported", func() bool { return n.reports("read") })
@@ -86,7 +87,7 @@ func TestDatabase_RowLockBlocksOnePartition(t *testing.T) {
 		"ann": "gamed_sections WHERE key = 'player/ann'",
 		"cyd": fmt.Sprint("gamed_partitions WHERE part = ", shard.PartitionOf("player/cyd")),
 	} {
-		victim := rawDial(t, n, protocol.Hello{Name: name})
+		victim := rawDial(t, n, wire.Hello{Name: name})
 		testkit.Await(t, "the first deposit", func() bool { return victim.deposit(1).Status == protocol.CodeOK })
 		unlock := lockRows(t, url, rows)
 		if got := victim.deposit(2); got.Status != protocol.CodeUnavailable {

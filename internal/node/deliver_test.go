@@ -16,6 +16,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -32,7 +33,7 @@ type purse struct {
 	coins int64
 }
 
-func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
+func (p *purse) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, p.coins) }
 
 func (p *purse) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.coins)

@@ -10,6 +10,7 @@ import (
 	"gamed/games/bank"
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -39,13 +40,13 @@ func BenchmarkDepositWithID(b *testing.B) {
 
 			var old []*raw
 			for i := range 12 { // enough accounts to cover all owners
-				old = append(old, rawDial(b, nodes[0], protocol.Hello{Name: fmt.Sprint("old", i)}))
+				old = append(old, rawDial(b, nodes[0], wire.Hello{Name: fmt.Sprint("old", i)}))
 				deposit(old[i], 130)
 			}
 
 			var onOld, onNew time.Duration
 			for i := 0; b.Loop(); i++ {
-				fresh := rawDial(b, nodes[0], protocol.Hello{Name: fmt.Sprint("new", i)})
+				fresh := rawDial(b, nodes[0], wire.Hello{Name: fmt.Sprint("new", i)})
 				deposit(fresh, 1)
 				onNew += deposit(fresh, 7)
 				onOld += deposit(old[i%len(old)], 7)

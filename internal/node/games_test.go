@@ -17,6 +17,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -63,7 +64,7 @@ func (c *caller) want(code protocol.Code, topic, event string, payload part.Payl
 // eventsUntil reads up to a push and returns the events of all pushes so far.
 func (c *caller) eventsUntil(last string) (events string) {
 	for len(c.pushes) == 0 || string(c.pushes[len(c.pushes)-1].Event) != last {
-		c.until(protocol.KindPush)
+		c.until(wire.KindPush)
 	}
 	for _, p := range c.pushes {
 		events += " " + string(p.Event)
@@ -105,7 +106,7 @@ func (n *naive) Call(c *part.Context, m *part.Message) {
 	}
 }
 
-func (n *naive) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, n.calls) }
+func (n *naive) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, n.calls) }
 func (n *naive) Restore(b []byte) error     { return part.Payload(b).Decode(&n.calls) }
 
 func TestGameErrors_HiddenFromClients(t *testing.T) {
@@ -114,7 +115,7 @@ func TestGameErrors_HiddenFromClients(t *testing.T) {
 		part.Game{Name: "part",
 			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &naive{calls: 1} })})
 	for _, topic := range []string{"room:", "part:"} {
-		ann := &caller{raw: rawDial(t, n, protocol.Hello{Name: topic[:4]})}
+		ann := &caller{raw: rawDial(t, n, wire.Hello{Name: topic[:4]})}
 		if topic == "room:" && !ann.want(protocol.CodeOK, topic, "join", nil).Has("offset") {
 			t.Error("the reply to join has no offset, so the client cannot resume")
 		}
@@ -155,7 +156,7 @@ func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 	n := startWith(t, catalog.Of(teams)...)
 	players := map[string]*caller{}
 	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
-		players[name] = &caller{raw: rawDial(t, n, protocol.Hello{Name: name})}
+		players[name] = &caller{raw: rawDial(t, n, wire.Hello{Name: name})}
 		players[name].want(protocol.CodeOK, "teams:", "join", part.PayloadOf(team{colour}))
 	}
 
@@ -166,7 +167,7 @@ func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 		}
 	}
 
-	players["stranger"] = &caller{raw: rawDial(t, n, protocol.Hello{Name: "stranger"})}
+	players["stranger"] = &caller{raw: rawDial(t, n, wire.Hello{Name: "stranger"})}
 	for name, want := range map[string]string{"cat": "red", "stranger": ""} {
 		if got := players[name].want(protocol.CodeOK, "teams:", "shared", nil).Text("team"); got != want {
 			t.Errorf("standing for %s = %q, want %q", name, got, want)
@@ -185,7 +186,7 @@ func TestUnknownNames_DoNotLeakEntities(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 
-	bad := &caller{raw: rawDial(t, n, protocol.Hello{Name: "bad"})}
+	bad := &caller{raw: rawDial(t, n, wire.Hello{Name: "bad"})}
 	bad.want(protocol.CodeOK, "bank:", "deposit", part.NewMap().Int("amount", names).Payload())
 	before := heap()
 

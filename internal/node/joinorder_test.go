@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // One player chats continuously in a room while others join. A client gets the reply to join before the
@@ -25,17 +25,17 @@ func TestStream_ArrivesInOrder(t *testing.T) {
 		}
 	}
 
-	bob := rawDial(t, nodes[0], protocol.Hello{Name: "bob"})
+	bob := rawDial(t, nodes[0], wire.Hello{Name: "bob"})
 	bob.call(1, topic, "join", nil)
 	var stop atomic.Bool
 	spoke := make(chan int)
 	go func() {
 		ref := 2
 		for ; !stop.Load(); ref++ {
-			bob.write(protocol.AppendCall(nil, uint64(ref), topic, "say", part.NewMap().Text("text", fmt.Sprint(ref)).Payload()))
+			bob.write(wire.AppendCall(nil, uint64(ref), topic, "say", part.NewMap().Text("text", fmt.Sprint(ref)).Payload()))
 			for {
 				body, err := bob.read()
-				if kind, _ := protocol.FrameKind(body); err != nil || kind == protocol.KindReply {
+				if kind, _ := wire.FrameKind(body); err != nil || kind == wire.KindReply {
 					break
 				}
 			}
@@ -48,7 +48,7 @@ func TestStream_ArrivesInOrder(t *testing.T) {
 		t.Helper()
 		for range 20 {
 			if len(ann.pushes) == 0 {
-				ann.until(protocol.KindPush)
+				ann.until(wire.KindPush)
 			}
 			p := ann.pushes[0]
 			ann.pushes = ann.pushes[1:]
@@ -66,7 +66,7 @@ func TestStream_ArrivesInOrder(t *testing.T) {
 	last := uint64(0)
 	name := ""
 	for _, name = range names {
-		ann = rawDial(t, nodes[0], protocol.Hello{Name: name})
+		ann = rawDial(t, nodes[0], wire.Hello{Name: name})
 		r, _ := ann.call(1, topic, "join", nil)
 		if len(ann.pushes) > 0 {
 			t.Fatalf("%d pushes before the reply to join, want 0", len(ann.pushes))
@@ -78,11 +78,11 @@ func TestStream_ArrivesInOrder(t *testing.T) {
 	_ = ann.c.Close()
 	for range 10 { // the client resumes without an offset for the room, so it has missed pushes
 		session := ann.welcome.Session
-		ann = rawDial(t, nodes[0], protocol.Hello{Name: name, Session: session, Seen: []protocol.Seen{{Topic: "", Offset: 0}}})
+		ann = rawDial(t, nodes[0], wire.Hello{Name: name, Session: session, Seen: []wire.Seen{{Topic: "", Offset: 0}}})
 		if !ann.welcome.Resumed || len(ann.welcome.Missed) != 2 || !ann.welcome.Missed[1].Missed {
 			t.Fatalf("WELCOME = %+v, want a resumed session with the room marked as missed", ann.welcome)
 		}
-		ann.until(protocol.KindPush)
+		ann.until(wire.KindPush)
 		p := ann.pushes[0]
 		f := part.Payload(p.Payload).Fields()
 		if string(p.Event) != "state" || string(p.Topic) != topic || uint64(f.Int("offset")) != p.Offset || p.Offset < last ||

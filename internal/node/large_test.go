@@ -16,17 +16,17 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // crowded returns the state of a chat room with many disconnected members.
 func crowded(members int) state.Sections {
-	s := state.Sections{"v": {1}, "g": protocol.AppendMap(nil, 0), "o": protocol.AppendUint(nil, 0)}
+	s := state.Sections{"v": {1}, "g": wire.AppendMap(nil, 0), "o": wire.AppendUint(nil, 0)}
 	for i := range members {
-		b := protocol.AppendStr(nil, fmt.Sprintf("%032x", i))
-		b = protocol.AppendStr(b, "")
+		b := wire.AppendStr(nil, fmt.Sprintf("%032x", i))
+		b = wire.AppendStr(b, "")
 		for _, n := range []uint64{0, 0, 0, uint64(i + 1), 1} { // boot, conn, joined, place, ref of the join
-			b = protocol.AppendUint(b, n)
+			b = wire.AppendUint(b, n)
 		}
 		s[fmt.Sprintf("m/member-%06d", i)] = b
 	}

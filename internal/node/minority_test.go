@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/internal/config"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -27,7 +28,7 @@ func TestQuorum_MinorityStops(t *testing.T) {
 		if err != nil {
 			t.Fatalf("waiting for GOAWAY: %v", err)
 		}
-		if g, ok := protocol.ParseGoaway(body); ok {
+		if g, ok := wire.ParseGoaway(body); ok {
 			closed = true
 			if g.Code != protocol.CodeUnavailable || g.RetryMS < 0 {
 				t.Fatalf("GOAWAY = %+v, want unavailable with a retry delay", g)

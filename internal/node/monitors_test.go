@@ -14,6 +14,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -71,7 +72,7 @@ func (l *lookout) Down(c *part.Context, d part.Down) {
 	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
 }
 
-func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
+func (l *lookout) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, l.heard) }
 
 func (l *lookout) Restore(b []byte) error {
 	return part.Payload(b).Decode(&l.heard)

@@ -48,6 +48,7 @@ import (
 	"gamed/internal/shard/actor"
 	"gamed/internal/shard/poison"
 	"gamed/internal/store"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -232,7 +233,7 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
 		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum, IsIsland: cfg.IsIsland,
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat, LocalHealth: &n.health,
-		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
+		Limits: wire.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
 		AfterInput: func(done func()) { n.listener.AfterInput(done) },
 		Banned:     n.ops.RecordQuarantine, Log: n.log, GameLog: n.opt.GameLog, AuditLog: n.audit, Registerer: reg,
@@ -250,7 +251,7 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 type socketHandler struct{ node *Node }
 
 // Hello implements listener.Handler.
-func (s socketHandler) Hello(c *listener.Conn, h protocol.Hello) {
+func (s socketHandler) Hello(c *listener.Conn, h wire.Hello) {
 	s.node.core.Gateway.Hello(c, h)
 	s.node.reviewLogin(c)
 }

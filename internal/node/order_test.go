@@ -9,6 +9,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -25,7 +26,7 @@ func TestOrder_PreservedDuringMoves(t *testing.T) {
 		ear := dial(t, fmt.Sprint("ear", i), nodes[i%2])
 		ear.call(room, "join", nil)
 		ears = append(ears, ear)
-		s := rawDial(t, nodes[(i+1)%2], protocol.Hello{Name: fmt.Sprint("mouth", i)})
+		s := rawDial(t, nodes[(i+1)%2], wire.Hello{Name: fmt.Sprint("mouth", i)})
 		s.call(1, room, "join", nil)
 		speakers = append(speakers, s)
 	}
@@ -60,7 +61,7 @@ func (r *raw) speak(topic string, n int) error {
 	next := 0
 	for next < n || open > 0 {
 		for next < n && open < 16 {
-			b := protocol.AppendCall(nil, uint64(100+next), topic, "say", part.NewMap().Text("text", fmt.Sprint(next)).Payload())
+			b := wire.AppendCall(nil, uint64(100+next), topic, "say", part.NewMap().Text("text", fmt.Sprint(next)).Payload())
 			if _, err := r.c.Write(b); err != nil {
 				return fmt.Errorf("say: %w", err)
 			}
@@ -73,7 +74,7 @@ func (r *raw) speak(topic string, n int) error {
 			return fmt.Errorf("after %d: %w", next, err)
 		}
 
-		if p, ok := protocol.ParseReply(body); ok {
+		if p, ok := wire.ParseReply(body); ok {
 			if p.Status != protocol.CodeOK {
 				return fmt.Errorf("say %d: %s %s", p.Ref-100, p.Status, p.Payload)
 			}

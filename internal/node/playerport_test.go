@@ -28,6 +28,7 @@ import (
 	"gamed/internal/listener/routes"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -171,7 +172,7 @@ func TestGuest_AcceptedByEveryNode(t *testing.T) {
 			wantLogin(t, nodes[1], guest.Token, `[2,{"player":"`+guest.Player+`"`)
 			wantLogin(t, nodes[1], guest.Token+"x", `"bad_token"`)
 			if mode == "none" {
-				rawDial(t, nodes[1], protocol.Hello{Name: "ann"})
+				rawDial(t, nodes[1], wire.Hello{Name: "ann"})
 			}
 		})
 	}
@@ -213,16 +214,16 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 // Pipelined joins obey the topic limit, and a resume finds every topic whose join succeeded.
 func TestJoin_PipelinedObeysTopicLimit(t *testing.T) {
 	n := startCluster(t, 1, nil)[0]
-	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
+	ann := rawDial(t, n, wire.Hello{Name: "ann"})
 	answers := map[protocol.Code]int{}
 	for first := uint64(1); first < 150; first += 50 {
 		var batch []byte
 		for ref := first; ref < first+50; ref++ {
-			batch = protocol.AppendCall(batch, ref, fmt.Sprint("chat:r", ref), "join", nil)
+			batch = wire.AppendCall(batch, ref, fmt.Sprint("chat:r", ref), "join", nil)
 		}
 		ann.write(batch)
 		for range 50 {
-			reply, _ := protocol.ParseReply(ann.until(protocol.KindReply))
+			reply, _ := wire.ParseReply(ann.until(wire.KindReply))
 			answers[reply.Status]++
 		}
 	}
@@ -231,29 +232,29 @@ func TestJoin_PipelinedObeysTopicLimit(t *testing.T) {
 		t.Fatalf("replies by status = %v, want 128 ok and 22 forbidden", answers)
 	}
 
-	ann.write(protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:r1", "leave", nil), 201, "chat:other", "join", nil))
+	ann.write(wire.AppendCall(wire.AppendCall(nil, 200, "chat:r1", "leave", nil), 201, "chat:other", "join", nil))
 	for range 2 { // as without pipelining, the room that was left counts for another 10 s
-		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); reply.Ref == 201 && reply.Status != protocol.CodeBusy {
+		if reply, _ := wire.ParseReply(ann.until(wire.KindReply)); reply.Ref == 201 && reply.Status != protocol.CodeBusy {
 			t.Errorf("status of a join right after a leave = %s, want busy", reply.Status)
 		}
 	}
 
-	if w := rawDial(t, n, protocol.Hello{Name: "ann", Session: ann.welcome.Session}).welcome; len(w.Missed) != 1+127 {
+	if w := rawDial(t, n, wire.Hello{Name: "ann", Session: ann.welcome.Session}).welcome; len(w.Missed) != 1+127 {
 		t.Errorf("topics after a resume = %d, want 127", len(w.Missed)-1)
 	}
 }
 
 // A pipelined join and leave count as a leave, as they do without pipelining: the next join gets busy, not forbidden.
 func TestJoin_PipelinedWithLeave(t *testing.T) {
-	ann := rawDial(t, startCluster(t, 1, nil)[0], protocol.Hello{Name: "ann"})
+	ann := rawDial(t, startCluster(t, 1, nil)[0], wire.Hello{Name: "ann"})
 	for ref := range uint64(127) {
 		ann.call(ref+1, fmt.Sprint("chat:r", ref), "join", nil)
 	}
 
-	batch := protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:short", "join", nil), 201, "chat:short", "leave", nil)
-	ann.write(protocol.AppendCall(batch, 202, "chat:next", "join", nil))
+	batch := wire.AppendCall(wire.AppendCall(nil, 200, "chat:short", "join", nil), 201, "chat:short", "leave", nil)
+	ann.write(wire.AppendCall(batch, 202, "chat:next", "join", nil))
 	for range 3 {
-		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); (reply.Status == protocol.CodeBusy) != (reply.Ref == 202) {
+		if reply, _ := wire.ParseReply(ann.until(wire.KindReply)); (reply.Status == protocol.CodeBusy) != (reply.Ref == 202) {
 			t.Errorf("status of call %d = %s, want busy for call 202 only", reply.Ref, reply.Status)
 		}
 	}

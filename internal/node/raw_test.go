@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -17,12 +18,12 @@ import (
 type raw struct {
 	t       testing.TB
 	c       net.Conn
-	welcome protocol.Welcome
-	pushes  []protocol.Push
+	welcome wire.Welcome
+	pushes  []wire.Push
 }
 
 // rawDial connects to a node and sends HELLO. Like a client, it retries after "unavailable", because a store may be briefly slow.
-func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
+func rawDial(t testing.TB, n *running, h wire.Hello) (r *raw) {
 	t.Helper()
 	h.V = protocol.Version
 	h.HasName = true
@@ -32,14 +33,14 @@ func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
 		testkit.Must(t, err)
 		t.Cleanup(func() { _ = c.Close() })
 		r = &raw{t: t, c: c}
-		r.write(protocol.AppendHello(nil, h))
+		r.write(wire.AppendHello(nil, h))
 		body, err := r.read()
 		testkit.Must(t, err)
-		if g, ok := protocol.ParseGoaway(body); ok && g.Code == protocol.CodeUnavailable {
+		if g, ok := wire.ParseGoaway(body); ok && g.Code == protocol.CodeUnavailable {
 			return false
 		}
 		var ok bool
-		if r.welcome, ok = protocol.ParseWelcome(body); !ok {
+		if r.welcome, ok = wire.ParseWelcome(body); !ok {
 			t.Fatalf("first frame = %q, want WELCOME", body)
 		}
 		return true
@@ -57,7 +58,7 @@ func (r *raw) write(b []byte) {
 // read returns the body of the next frame.
 func (r *raw) read() ([]byte, error) {
 	_ = r.c.SetReadDeadline(time.Now().Add(testkit.Timeout))
-	var head [protocol.LengthSize]byte
+	var head [wire.LengthSize]byte
 	if _, err := io.ReadFull(r.c, head[:]); err != nil {
 		return nil, err
 	}
@@ -67,7 +68,7 @@ func (r *raw) read() ([]byte, error) {
 }
 
 // until reads up to the next frame of a kind. It records the pushes that it reads.
-func (r *raw) until(kind protocol.Kind) []byte {
+func (r *raw) until(kind wire.Kind) []byte {
 	r.t.Helper()
 	for {
 		body, err := r.read()
@@ -75,28 +76,28 @@ func (r *raw) until(kind protocol.Kind) []byte {
 			r.t.Fatalf("waiting for a frame of kind %d: %v", kind, err)
 		}
 
-		k, _ := protocol.FrameKind(body)
-		if k == protocol.KindPush {
-			p, _ := protocol.ParsePush(body)
+		k, _ := wire.FrameKind(body)
+		if k == wire.KindPush {
+			p, _ := wire.ParsePush(body)
 			r.pushes = append(r.pushes, p)
 		}
 		if k == kind {
 			return body
 		}
-		if k == protocol.KindGoaway {
-			g, _ := protocol.ParseGoaway(body)
+		if k == wire.KindGoaway {
+			g, _ := wire.ParseGoaway(body)
 			r.t.Fatalf("unexpected GOAWAY %s: %s", g.Code, g.Reason)
 		}
 	}
 }
 
 // call makes a call and returns its REPLY, both parsed and raw.
-func (r *raw) call(ref uint64, topic, event string, payload []byte) (protocol.Reply, []byte) {
+func (r *raw) call(ref uint64, topic, event string, payload []byte) (wire.Reply, []byte) {
 	r.t.Helper()
-	r.write(protocol.AppendCall(nil, ref, topic, event, payload))
+	r.write(wire.AppendCall(nil, ref, topic, event, payload))
 	for {
-		body := r.until(protocol.KindReply)
-		if p, ok := protocol.ParseReply(body); ok && p.Ref == ref {
+		body := r.until(wire.KindReply)
+		if p, ok := wire.ParseReply(body); ok && p.Ref == ref {
 			return p, body
 		}
 	}

@@ -9,13 +9,14 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // deposit deposits 1 and returns the reply.
-func (r *raw) deposit(ref uint64) protocol.Reply {
+func (r *raw) deposit(ref uint64) wire.Reply {
 	r.t.Helper()
-	got, _ := r.call(ref, "bank:", "deposit", protocol.AppendInt(protocol.AppendStr(protocol.AppendMap(nil, 1), "amount"), 1))
+	got, _ := r.call(ref, "bank:", "deposit", wire.AppendInt(wire.AppendStr(wire.AppendMap(nil, 1), "amount"), 1))
 	return got
 }
 
@@ -51,7 +52,7 @@ func TestCall_RejectedAtGatewayIsNeverStale(t *testing.T) {
 		t.Run(story, func(t *testing.T) {
 			n := start(t, "a", nil)
 			testkit.Await(t, "the node to be ready", func() bool { ok, _ := n.Ready(); return ok })
-			r := rawDial(t, n, protocol.Hello{Name: "ann"})
+			r := rawDial(t, n, wire.Hello{Name: "ann"})
 			refuse(t, n, r)
 			for ref := uint64(10); ref < 300; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeOK && got.Status != protocol.CodeBusy {

@@ -12,7 +12,7 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // A network partition begins during a show. Both sides may continue it, or neither if its state is unreachable.
@@ -99,7 +99,7 @@ func (p *gambler) last(event string) (f part.Fields) {
 func (p *gambler) winners() (names []string, share int64) {
 	f := p.last("winners")
 	for _, b := range f.List("names") {
-		c := protocol.NewCursor(b)
+		c := wire.NewCursor(b)
 		name, _ := c.Text()
 		names = append(names, string(name))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -72,7 +73,7 @@ func TestSocket_CloseIsReported(t *testing.T) {
 		}
 	}
 
-	ann := rawDial(t, nodes[3], protocol.Hello{Name: name})
+	ann := rawDial(t, nodes[3], wire.Hello{Name: name})
 	if r, _ := ann.call(1, room, "join", nil); r.Status != protocol.CodeOK {
 		t.Fatalf("join status = %s, want ok", r.Status)
 	}
@@ -85,13 +86,13 @@ func TestSocket_CloseIsReported(t *testing.T) {
 	nodes[1].Kill()
 	leftWith(t, nodes[2:])
 
-	back := rawDial(t, nodes[2], protocol.Hello{Name: name, Session: ann.welcome.Session, Seen: []protocol.Seen{{Topic: "", Offset: 0}}})
+	back := rawDial(t, nodes[2], wire.Hello{Name: name, Session: ann.welcome.Session, Seen: []wire.Seen{{Topic: "", Offset: 0}}})
 	if !back.welcome.Resumed {
 		t.Fatal("Resumed = false, want true")
 	}
 
 	heard("dropped "+name, "resumed "+name)
 	back.call(2, room, "join", nil)
-	back.write(protocol.AppendBye(nil))
+	back.write(wire.AppendBye(nil))
 	heard("dropped "+name, "resumed "+name, "left "+name)
 }

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -82,7 +83,7 @@ type deposits struct {
 
 func depositor(t *testing.T, name string, n *running) *deposits {
 	t.Helper()
-	return &deposits{r: rawDial(t, n, protocol.Hello{Name: name}), t: t}
+	return &deposits{r: rawDial(t, n, wire.Hello{Name: name}), t: t}
 }
 
 // more makes n acknowledged deposits of 1.
@@ -111,7 +112,7 @@ func (d *deposits) do(event string, payload *part.Map) {
 
 func balance(t *testing.T, name string, n *running) int64 {
 	t.Helper()
-	r, _ := rawDial(t, n, protocol.Hello{Name: name}).call(1, "bank:", "balance", nil)
+	r, _ := rawDial(t, n, wire.Hello{Name: name}).call(1, "bank:", "balance", nil)
 	if r.Status != protocol.CodeOK {
 		t.Fatalf("reply to balance = %s %s, want ok", r.Status, r.Payload)
 	}

@@ -19,6 +19,7 @@ import (
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -46,8 +47,8 @@ func TestStore_GameContinuesDuringOutage(t *testing.T) {
 	dan := dial(t, "dan", n)
 	dan.deposit(7)
 	_ = dan.Close()
-	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
-	bob := rawDial(t, n, protocol.Hello{Name: "bob"})
+	ann := rawDial(t, n, wire.Hello{Name: "ann"})
+	bob := rawDial(t, n, wire.Hello{Name: "bob"})
 
 	deposit := func(ref uint64) (protocol.Code, int64) {
 		r, _ := ann.call(ref, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
@@ -133,7 +134,7 @@ func TestNextOwner_WaitsForStore(t *testing.T) {
 	url := db.URL(t)
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Store = url })
 
-	ann := rawDial(t, nodes[0], protocol.Hello{Name: named(t, playerKey, nodes[1], nodes[2])})
+	ann := rawDial(t, nodes[0], wire.Hello{Name: named(t, playerKey, nodes[1], nodes[2])})
 	deposit := func(ref uint64) (protocol.Code, int64) {
 		r, _ := ann.call(ref, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
 		f := part.Payload(r.Payload).Fields()

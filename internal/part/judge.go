@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // MaxMessage is the largest payload of a request or reply between entities, in bytes. It leaves room in an envelope for a standing.
@@ -20,7 +20,7 @@ var errMessageSize = errors.New("a message between players and rooms has at most
 // progress. So such a frame must not enter a stream or the reply cache.
 func (c *Context) Judge() error {
 	if p := c.out.Answer.Payload; c.To.Client && len(p) > 0 && !c.isRequestPayload(p) {
-		if err := protocol.CheckPayload(p, 0); err != nil {
+		if err := wire.CheckPayload(p, 0); err != nil {
 			return unsendableError("the answer", p, err)
 		}
 	}
@@ -32,11 +32,11 @@ func (c *Context) Judge() error {
 	for i := range c.out.Effects {
 		switch e := &c.out.Effects[i]; e.Kind {
 		case EffectPush, EffectBroadcast, EffectAnnounce, EffectMirror:
-			if err := protocol.CheckPayload(e.Payload, len(c.Me.Topic)+len(e.Event)); err != nil {
+			if err := wire.CheckPayload(e.Payload, len(c.Me.Topic)+len(e.Event)); err != nil {
 				return unsendableError(fmt.Sprintf("%.64q", e.Event), e.Payload, err)
 			}
 		case EffectAnswer:
-			if err := protocol.CheckPayload(e.Answer.Payload, 0); err != nil && e.To.Client {
+			if err := wire.CheckPayload(e.Answer.Payload, 0); err != nil && e.To.Client {
 				return unsendableError("the answer", e.Answer.Payload, err)
 			}
 			if len(e.Answer.Payload) > MaxMessage {

@@ -2,11 +2,11 @@ package part
 
 import (
 	"gamed/internal/part/codec"
-	"gamed/protocol"
+	"gamed/internal/wire"
 	"gamed/protocol/payload"
 )
 
-// Payload is one encoded value. The cluster checked it with protocol.Check when it came in.
+// Payload is one encoded value. The cluster checked it with wire.Check when it came in.
 type Payload = payload.Payload
 
 // Fields reads the values of a map by key.
@@ -30,27 +30,27 @@ func (m *Map) appendKey(k string) {
 		m.isSent = false
 	}
 	m.keys++
-	m.encoded = protocol.AppendStr(m.encoded, k)
+	m.encoded = wire.AppendStr(m.encoded, k)
 }
 
 // Int adds an integer.
 func (m *Map) Int(k string, v int64) *Map {
 	m.appendKey(k)
-	m.encoded = protocol.AppendInt(m.encoded, v)
+	m.encoded = wire.AppendInt(m.encoded, v)
 	return m
 }
 
 // Text adds a str.
 func (m *Map) Text(k, v string) *Map {
 	m.appendKey(k)
-	m.encoded = protocol.AppendStr(m.encoded, v)
+	m.encoded = wire.AppendStr(m.encoded, v)
 	return m
 }
 
 // Bool adds true or false.
 func (m *Map) Bool(k string, v bool) *Map {
 	m.appendKey(k)
-	m.encoded = protocol.AppendBool(m.encoded, v)
+	m.encoded = wire.AppendBool(m.encoded, v)
 	return m
 }
 
@@ -79,7 +79,7 @@ func (m *Map) Build() codec.Encoded { return codec.Encoded(m.Payload()) }
 
 // WithOffset adds the key offset to a map that lacks it. From the offset in the reply to join, a client knows where to resume.
 func WithOffset(p Payload, offset uint64) Payload {
-	return p.With("offset", protocol.AppendUint(make([]byte, 0, 9), offset))
+	return p.With("offset", wire.AppendUint(make([]byte, 0, 9), offset))
 }
 
 // EmptyMap is the payload {}.

@@ -6,8 +6,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 )
 
 // isWithinScope reports whether a login may resume the session. A login whose token is for other topics may not, because it would get the
@@ -35,13 +35,13 @@ func isOpenToGuests(g *part.Game, event string) bool {
 
 // appendIdentity encodes the identity of a stored session.
 func appendIdentity(b []byte, i *part.Identity) []byte {
-	b = protocol.AppendBool(b, i.IsGuest)
-	b = protocol.AppendInt(b, i.ExpiresAt)
-	b = protocol.AppendStr(b, i.Topics)
-	return protocol.AppendBin(b, i.Network.AsSlice())
+	b = wire.AppendBool(b, i.IsGuest)
+	b = wire.AppendInt(b, i.ExpiresAt)
+	b = wire.AppendStr(b, i.Topics)
+	return wire.AppendBin(b, i.Network.AsSlice())
 }
 
-func readIdentity(c *protocol.Cursor) (i part.Identity) {
+func readIdentity(c *wire.Cursor) (i part.Identity) {
 	i.IsGuest, _ = c.Bool()
 	i.ExpiresAt, _ = c.Int()
 	topics, _ := c.Text()

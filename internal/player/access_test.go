@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Another owner must restrict the client as the first one did.
@@ -16,7 +16,7 @@ func TestIdentity_ReachesNextOwner(t *testing.T) {
 		{IsGuest: true, ExpiresAt: 2_000_000_000, Network: netip.MustParseAddr("192.0.2.1")},
 		{Topics: "trivia:a chat:*", Network: netip.MustParseAddr("2001:db8::")},
 	} {
-		sent := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
+		sent := envelope.NewHello(ann, far, 1, "", wire.Hello{})
 		sent.SetIdentity(want)
 		var received envelope.Envelope
 		if err := received.Decode(sent.Append(nil)); err != nil {

@@ -8,7 +8,7 @@ import (
 	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 var _ entity.AccountHost = host{}
@@ -50,14 +50,14 @@ func (h accountOwner) GatewayOf(e envelope.Envelope) envelope.NodeID { return h.
 
 func (h accountOwner) DropPendingHellos() { h.player.pendingHellos = nil }
 
-func (h accountOwner) CloseSession(w *shard.Worker, reason protocol.Goaway) {
+func (h accountOwner) CloseSession(w *shard.Worker, reason wire.Goaway) {
 	h.player.closeSession(w, reason)
 }
 
-func (h accountOwner) DisconnectGuest(w *shard.Worker, reason protocol.Goaway) {
+func (h accountOwner) DisconnectGuest(w *shard.Worker, reason wire.Goaway) {
 	p := h.player
 	if p.session != nil && p.session.conn != 0 && p.session.role == part.GuestRole {
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, reason))
+		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil, reason))
 		p.markDisconnected(w)
 	}
 }
@@ -80,7 +80,7 @@ func (h accountOwner) DeleteHistory(w *shard.Worker) {
 	p.lastEndings = nil
 }
 
-var loggedInMark = protocol.AppendBool(nil, true)
+var loggedInMark = wire.AppendBool(nil, true)
 
 // markLoggedIn records that rooms may know the player's name from now on, for example on a board. The mark is saved with the session, so
 // the login does not wait for the store. Guests get none, because all their state must expire.

@@ -11,8 +11,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // admission decides whether one call of the client may run. It lives on the stack. Each check returns true, or the result of reject.
@@ -262,19 +263,19 @@ func (a *admission) checkRoomMemory() bool {
 
 // admitLogin decides whether a HELLO may begin or resume a session. An overloaded worker rejects only new sessions. Under memory pressure
 // a session that hoards memberships cannot resume either: it expires unless the memory recovers, and that frees its rooms.
-func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejection protocol.Goaway, ok bool) {
+func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejection wire.Goaway, ok bool) {
 	if p.session == nil && hello.Session == "" && w.IsOverloaded(false) {
 		p.deps.Metrics.Overloads.Inc()
 		delay := entity.Overloaded.Retry + sched.Jitter(time.Second) // jitter keeps the clients from all retrying at once
-		return protocol.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: delay.Milliseconds()}, false
+		return wire.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: delay.Milliseconds()}, false
 	}
 
 	isOverBudget := p.session == nil && !entity.IsPrivileged(hello.Role) && p.deps.Memory.RefusesAddress(hello.Identity().Network)
 	isNewResume := p.session != nil && hello.Session != "" && !p.isFromSessionConn(hello)
 	if isOverBudget || isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships() {
 		p.deps.Memory.CountRefusal()
-		return protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the server is short of memory, and your address holds much of it",
+		return wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the server is short of memory, and your address holds much of it",
 			RetryMS: envelope.RetryMS(entity.HoldsTooMuch)}, false
 	}
-	return protocol.Goaway{}, true
+	return wire.Goaway{}, true
 }

@@ -6,12 +6,13 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 func TestAdmission_ChecksLoadThenAccessThenTarget(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		hello := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
+		hello := envelope.NewHello(ann, far, 1, "", wire.Hello{})
 		hello.SetIdentity(part.Identity{Topics: "solo:"})
 		r.sayHello(hello)
 		r.conn(1)

@@ -19,7 +19,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/testkit/entitytest"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // sink is a router for one node without copies. It counts what is sent and drops it.
@@ -39,7 +39,7 @@ func (s *sink) ToNode(_ envelope.NodeID, e *envelope.Envelope) error {
 // reader sends reads of depth calls to n players in turn.
 type reader struct {
 	t       testing.TB
-	call    protocol.Call // without its ref
+	call    wire.Call // without its ref
 	w       shard.Worker
 	out     sink
 	players []*Entity
@@ -49,11 +49,11 @@ type reader struct {
 }
 
 func newReader(t testing.TB, n, depth int) *reader {
-	call := protocol.Call{Topic: []byte(echo.Topic), Event: []byte("e"), Payload: payload64}
+	call := wire.Call{Topic: []byte(echo.Topic), Event: []byte("e"), Payload: payload64}
 	return newReaderOf(t, n, depth, catalog.Of(echo.Game())[0], call)
 }
 
-func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *reader {
+func newReaderOf(t testing.TB, n, depth int, g part.Game, call wire.Call) *reader {
 	r := &reader{t: t, call: call, out: sink{table: entitytest.NewTable(1, here, envelope.NodeID{})}, depth: depth}
 	d := &Deps{SessionTTL: time.Minute, Metrics: NewMetrics(prometheus.NewRegistry()),
 		Degraded: func() bool { return false }}
@@ -75,7 +75,7 @@ func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *r
 	return r
 }
 
-var payload64 = protocol.AppendBin(nil, make([]byte, 62))
+var payload64 = wire.AppendBin(nil, make([]byte, 62))
 
 // next sends one read to the next player.
 func (r *reader) next() {
@@ -84,7 +84,7 @@ func (r *reader) next() {
 	r.read = r.read[:0]
 	for range r.depth {
 		r.ref++
-		r.read = protocol.AppendCall(r.read, r.ref, r.call.Topic, r.call.Event, r.call.Payload)
+		r.read = wire.AppendCall(r.read, r.ref, r.call.Topic, r.call.Event, r.call.Payload)
 	}
 
 	r.out.bytes = 0

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -116,7 +117,7 @@ func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
 
 func recordBinding(c *state.Change, pt *entity.Part) {
 	if pt.IsBindingStored {
-		c.Put(state.RoomOfPartPrefix+pt.Topic, protocol.AppendUint(nil, uint64(pt.Incarnation)))
+		c.Put(state.RoomOfPartPrefix+pt.Topic, wire.AppendUint(nil, uint64(pt.Incarnation)))
 	}
 }
 

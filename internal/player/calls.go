@@ -13,12 +13,13 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // clientCall is a call that runs in the client's name.
 type clientCall struct {
-	protocol.Call
+	wire.Call
 	origin   callOrigin
 	age      time.Duration  // since its gateway has received it
 	priority envelope.Flags // FlagUrgent, FlagHeavy or neither
@@ -89,19 +90,19 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 	calls := uint64(0)
 	p.local.prefetchSum ^= p.session.replies.prefetchRingIntoCPUCache(len(b))
 
-	for len(b) >= protocol.LengthSize && p.session != nil {
+	for len(b) >= wire.LengthSize && p.session != nil {
 		n := int(binary.BigEndian.Uint32(b))
-		if n < 1 || n > len(b)-protocol.LengthSize {
+		if n < 1 || n > len(b)-wire.LengthSize {
 			break
 		}
 
-		body := b[protocol.LengthSize : protocol.LengthSize+n]
-		b = b[protocol.LengthSize+n:]
+		body := b[wire.LengthSize : wire.LengthSize+n]
+		b = b[wire.LengthSize+n:]
 		if call.Parse(body) {
 			p.handleClientCall(w, call)
 			p.flushIfLarge()
 			calls++
-		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
+		} else if r, ok := wire.ParseReply(body); ok && r.Ref > 0 {
 			// the gateway rejected the call; the client may retry it with this ref
 			if status, _ := p.session.replies.lookup(r.Ref); status == refNew { // otherwise the call was answered before
 				p.session.replies.raiseHighestRef(r.Ref)
@@ -129,7 +130,7 @@ func (p *Entity) isFromSessionConn(e *envelope.Envelope) bool {
 
 // sendSessionUnknown tells the client that this node does not have its session any more.
 func (p *Entity) sendSessionUnknown(e *envelope.Envelope) {
-	f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+	f := wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeUnavailable,
 		Reason: "unknown session: send hello again", RetryMS: 100})
 	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
 }
@@ -169,14 +170,14 @@ func (p *Entity) chooseBarrier(topic string) {
 
 // refuseBypassingOutbox rejects a call at once, ahead of everything that waits in the outbox.
 func (p *Entity) refuseBypassingOutbox(ref uint64, a *part.Answer) {
-	f := protocol.AppendReplyError(nil, ref, a.Code, a.Text, a.Retry.Milliseconds())
+	f := wire.AppendReplyError(nil, ref, a.Code, a.Text, a.Retry.Milliseconds())
 	// an error means that the gateway is gone, and the socket with it
 	_ = p.deps.Replica.Router.ToNode(p.session.node, new(envelope.NewOut(p.session.conn, 0, f)))
 	p.deps.Metrics.countFailure(a.Code)
 }
 
 // handleIfDuplicateCall handles a call whose ref may have been used. It returns false if the call has to be executed.
-func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
+func (p *Entity) handleIfDuplicateCall(c *wire.Call) (isHandled bool) {
 	s := p.session
 	ref := c.Ref
 	if i := s.openCallIndex(ref); i >= 0 {
@@ -290,10 +291,10 @@ func (p *Entity) callPart(w *shard.Worker, c *clientCall, pt *entity.Part, event
 }
 
 // fingerprintOf hashes a call for deduplication.
-func fingerprintOf(c *protocol.Call) uint64 { return actor.Fingerprint(c.Topic, c.Event, c.Payload) }
+func fingerprintOf(c *wire.Call) uint64 { return actor.Fingerprint(c.Topic, c.Event, c.Payload) }
 
 // isDifferentCall reports whether c differs from the call with this fingerprint. A fingerprint of 0 is not known and matches every call.
-func isDifferentCall(fingerprint uint64, c *protocol.Call) bool {
+func isDifferentCall(fingerprint uint64, c *wire.Call) bool {
 	return fingerprint != 0 && fingerprint != fingerprintOf(c)
 }
 
@@ -306,7 +307,7 @@ var (
 
 // refuseWithoutCaching replies to a call that is not executed. It leaves the reply that is cached under the ref unchanged.
 func (p *Entity) refuseWithoutCaching(ref uint64, a part.Answer) {
-	p.local.out.frames = protocol.AppendReplyError(p.local.out.frames, ref, a.Code, a.Text, -1)
+	p.local.out.frames = wire.AppendReplyError(p.local.out.frames, ref, a.Code, a.Text, -1)
 	p.deps.Metrics.countFailure(a.Code)
 }
 
@@ -460,14 +461,14 @@ func (p *Entity) sendAndCacheReply(o *openCall, a *part.Answer, hasChangedBefore
 		if !s.isText {
 			payload = entity.ToMsgpack(payload)
 		}
-		p.local.out.frames = protocol.AppendReply(p.local.out.frames, ref, payload)
+		p.local.out.frames = wire.AppendReply(p.local.out.frames, ref, payload)
 	} else {
-		p.local.out.frames = protocol.AppendReplyError(p.local.out.frames, ref, code, a.Text, envelope.RetryMS(*a))
+		p.local.out.frames = wire.AppendReplyError(p.local.out.frames, ref, code, a.Text, envelope.RetryMS(*a))
 		p.deps.Metrics.countFailure(code)
 	}
 
-	if len(p.local.out.frames)-from-protocol.LengthSize > protocol.MaxFrameOut {
-		p.local.out.frames = protocol.AppendReplyError(p.local.out.frames[:from], ref, protocol.CodeInvalid,
+	if len(p.local.out.frames)-from-wire.LengthSize > protocol.MaxFrameOut {
+		p.local.out.frames = wire.AppendReplyError(p.local.out.frames[:from], ref, protocol.CodeInvalid,
 			"the reply is longer than a frame", -1)
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
@@ -492,7 +493,7 @@ func (p *Entity) sendAndCacheReply(o *openCall, a *part.Answer, hasChangedBefore
 		}
 		frame = shortenJoinReply(frame, ref, a.Payload)
 	} else if code != protocol.CodeOK && len(frame) > maxCachedRefusalBytes { // it may quote whatever the client has sent
-		frame = protocol.AppendReplyError(nil, ref, code, "same error as in the first reply, whose text was too long to cache", -1)
+		frame = wire.AppendReplyError(nil, ref, code, "same error as in the first reply, whose text was too long to cache", -1)
 	}
 
 	p.putReplyAndWatermarkSections(s.replies.add(ref, o.fingerprint, frame))
@@ -505,10 +506,10 @@ func (p *Entity) tryFastReadReply(ref uint64, payload part.Payload) bool {
 		len(payload) > protocol.MaxFrameOut/2 {
 		return false
 	}
-	if _, isJSON := protocol.TaggedJSON(payload); isJSON {
+	if _, isJSON := wire.TaggedJSON(payload); isJSON {
 		return false
 	}
-	p.local.out.frames = protocol.AppendReply(p.local.out.frames, ref, payload)
+	p.local.out.frames = wire.AppendReply(p.local.out.frames, ref, payload)
 	return true
 }
 

@@ -16,10 +16,11 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
-func fields(t *testing.T, r protocol.Reply) part.Fields {
+func fields(t *testing.T, r wire.Reply) part.Fields {
 	t.Helper()
 	if r.Status != protocol.CodeOK {
 		t.Fatalf("reply to %d: status = %s, want ok", r.Ref, r.Status)
@@ -27,7 +28,7 @@ func fields(t *testing.T, r protocol.Reply) part.Fields {
 	return part.Payload(r.Payload).Fields()
 }
 
-func wantN(t *testing.T, r protocol.Reply, n int64) {
+func wantN(t *testing.T, r wire.Reply, n int64) {
 	t.Helper()
 	f := fields(t, r)
 	if got := f.Int("n"); got != n {
@@ -35,7 +36,7 @@ func wantN(t *testing.T, r protocol.Reply, n int64) {
 	}
 }
 
-func wantCode(t *testing.T, r protocol.Reply, code protocol.Code) {
+func wantCode(t *testing.T, r wire.Reply, code protocol.Code) {
 	t.Helper()
 	if r.Status != code {
 		t.Fatalf("reply to %d: %s, want %s (%s)", r.Ref, r.Status, code, r.Payload)
@@ -137,7 +138,7 @@ func TestCall_RateLimitedIsNeverStale(t *testing.T) {
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
 		var refused frames
 		for ref := uint64(1); ref <= 3; ref++ {
-			refused = protocol.AppendReplyError(refused, ref, protocol.CodeRateLimited, "", -1)
+			refused = wire.AppendReplyError(refused, ref, protocol.CodeRateLimited, "", -1)
 		}
 		r.send(1, refused)
 		for ref := uint64(10); ref < 10+2*maxCachedReplies; ref++ {
@@ -264,7 +265,7 @@ func TestCall_RoomUnreachable(t *testing.T) {
 func TestRoomCall_BoundsForwardedBytes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		large := protocol.AppendBin(nil, make([]byte, maxForwardedBytes.Value()/5))
+		large := wire.AppendBin(nil, make([]byte, maxForwardedBytes.Value()/5))
 		var f frames
 		for ref := uint64(1); ref <= 5; ref++ {
 			f = f.call(ref, "rooms:a", "say", large)
@@ -302,7 +303,7 @@ func TestHandler_Panic(t *testing.T) {
 
 		q := r.call(1, 20, "probe:a", "get", nil)
 		wantCode(t, q, protocol.CodeUnavailable)
-		if f, ok := protocol.ParseFailure(q.Payload); !ok || f.RetryMS <= 0 || f.RetryMS > 1000 {
+		if f, ok := wire.ParseFailure(q.Payload); !ok || f.RetryMS <= 0 || f.RetryMS > 1000 {
 			t.Fatalf("failure in quarantine = %+v, want RetryMS from 1 to 1000", f)
 		}
 
@@ -320,7 +321,7 @@ func TestHandler_Panic(t *testing.T) {
 		for ref := uint64(10); ref < 15; ref++ {
 			wantCode(t, next.call(2, ref, "probe:a", "boom", nil), protocol.CodeInternal)
 		}
-		if f, ok := protocol.ParseFailure(next.call(2, 20, "probe:a", "get", nil).Payload); !ok || f.RetryMS <= 1000 {
+		if f, ok := wire.ParseFailure(next.call(2, 20, "probe:a", "get", nil).Payload); !ok || f.RetryMS <= 1000 {
 			t.Fatalf("failure in the second quarantine = %+v, want RetryMS above 1000", f)
 		}
 	})
@@ -398,7 +399,7 @@ func TestPlayer_RejectedGetsNoNewParts(t *testing.T) {
 
 func TestDialects(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		tagged := part.Payload(protocol.AppendTaggedJSON(nil, []byte(`{"a":1}`)))
+		tagged := part.Payload(wire.AppendTaggedJSON(nil, []byte(`{"a":1}`)))
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Flags: envelope.FlagText})
 		h := r.conn(1)
 		got := r.call(1, 1, "solo:", "count", tagged)
@@ -415,7 +416,7 @@ func TestDialects(t *testing.T) {
 		if f := fields(t, got); f.Int("a") != 1 {
 			t.Fatalf("cached reply after the dialect changed = %q, want a=1", got.Payload)
 		}
-		if _, isTagged := protocol.TaggedJSON(got.Payload); isTagged {
+		if _, isTagged := wire.TaggedJSON(got.Payload); isTagged {
 			t.Fatal("a binary client got tagged JSON")
 		}
 		if copied == nil {
@@ -429,7 +430,7 @@ func TestDialects(t *testing.T) {
 func TestReplyCache_SkipsReads(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		long := protocol.AppendStr(nil, strings.Repeat("x", 60_000))
+		long := wire.AppendStr(nil, strings.Repeat("x", 60_000))
 		for ref := uint64(1); ref <= 2*maxCachedReplies; ref++ {
 			r.call(1, ref, "solo:", "same", long)
 		}
@@ -510,7 +511,7 @@ func TestMembership_Query(t *testing.T) {
 
 func TestCall_RejectsReservedRefs(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.helloWith(1, "", protocol.Hello{})
+		r.helloWith(1, "", wire.Hello{})
 		for _, ref := range []uint64{stateRefBase + 1, castRefBase + 1} {
 			wantCode(t, r.call(1, ref, "solo:", "add", nil), protocol.CodeInvalid)
 		}

@@ -7,7 +7,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // closedRooms holds the final pushes of the rooms that have closed during a session, oldest first, for a client that was disconnected then
@@ -42,12 +42,12 @@ func (list *closedRooms) deleteIf(c *state.Change, matches func(closedRoom) bool
 
 // replay returns the final pushes of closed rooms that a resuming client has missed. ended lists the rooms whose end the client is about to
 // learn. The pushes of other rooms are deleted.
-func (list *closedRooms) replay(c *state.Change, ended []string, seen []protocol.Seen) (frames []byte) {
+func (list *closedRooms) replay(c *state.Change, ended []string, seen []wire.Seen) (frames []byte) {
 	list.deleteIf(c, func(f closedRoom) bool { return !slices.Contains(ended, f.topic) })
 	for _, f := range *list {
 		offset, _ := seenOffset(seen, f.topic)
 		for frame, rest := envelope.CutFrame([]byte(f.frames)); frame != nil; frame, rest = envelope.CutFrame(rest) {
-			push, _ := protocol.ParsePush(frame[protocol.LengthSize:])
+			push, _ := wire.ParsePush(frame[wire.LengthSize:])
 			if push.Offset > offset || push.Offset == 0 || string(push.Event) == stateEvent {
 				frames = append(frames, frame...)
 			}

@@ -15,6 +15,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -24,7 +25,7 @@ type forwardedCall struct {
 	entity.Request
 	beganAt     time.Time        // when the player's entity began it
 	firstAge    time.Duration    // the call's age at beganAt
-	blockedCall *protocol.Call   // set by parkCall: the client's call to run again after the reply
+	blockedCall *wire.Call       // set by parkCall: the client's call to run again after the reply
 	cached      *entity.Standing // the standing that the reply may omit; the cache may have replaced it by then
 }
 
@@ -132,7 +133,7 @@ func (p *Entity) parkCall(w *shard.Worker, blockedCall *clientCall, awaited prer
 	}
 
 	if o := p.forwardRewrittenCall(w, blockedCall, awaited.event, []byte(awaited.round)); o != nil {
-		o.forwarded.blockedCall = &protocol.Call{Ref: ref, Topic: slices.Clone(blockedCall.Topic),
+		o.forwarded.blockedCall = &wire.Call{Ref: ref, Topic: slices.Clone(blockedCall.Topic),
 			Event: slices.Clone(blockedCall.Event), Payload: slices.Clone(blockedCall.Payload)}
 	}
 }
@@ -280,7 +281,7 @@ func (p *Entity) returnOpenCallsToClients() {
 			return false
 		}
 		p.session.replies.allowRetry(o.ref)
-		replies = protocol.AppendReplyError(replies, o.ref, protocol.CodeUnavailable, "the player was restarted: retry", 100)
+		replies = wire.AppendReplyError(replies, o.ref, protocol.CodeUnavailable, "the player was restarted: retry", 100)
 		return true
 	})
 	sendReplies(p.session.node, p.session.conn, replies)
@@ -310,17 +311,17 @@ func (p *Entity) handleMembershipQuery(w *shard.Worker, m *membership.AskMember)
 // gateway reports that it has closed.
 func (p *Entity) forceClientResume(now time.Time, topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
-		p.dismissSocket(now, &protocol.Goaway{Code: protocol.CodeMoved, RetryMS: reconnectDelay.Milliseconds(),
+		p.dismissSocket(now, &wire.Goaway{Code: protocol.CodeMoved, RetryMS: reconnectDelay.Milliseconds(),
 			Reason: "topic " + topic + " does not reach this connection: resume"})
 	}
 }
 
 // dismissSocket sends GOAWAY to the session's socket. It is sent again whenever the gateway reports that the socket is still open.
-func (p *Entity) dismissSocket(now time.Time, goaway *protocol.Goaway) {
+func (p *Entity) dismissSocket(now time.Time, goaway *wire.Goaway) {
 	s := p.session
 	s.goaway = goaway
 	s.offsetQuery.Sent(now, resend.Normal, p.pathToGateway())
-	e := envelope.NewOut(s.conn, envelope.FlagClose, protocol.AppendGoaway(nil, *goaway))
+	e := envelope.NewOut(s.conn, envelope.FlagClose, wire.AppendGoaway(nil, *goaway))
 	e.Key = p.Key
 	p.Outbox.ToNode(s.node, &e)
 }

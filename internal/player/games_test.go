@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -49,7 +50,7 @@ func (p *watcher) Left(c *part.Context, player string) {
 	c.Push("heard", part.NewMap().Text("what", "left"))
 }
 
-func (p *watcher) Snapshot(dst []byte) []byte { return protocol.AppendStr(dst, p.heard) }
+func (p *watcher) Snapshot(dst []byte) []byte { return wire.AppendStr(dst, p.heard) }
 
 func (p *watcher) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.heard)
@@ -171,11 +172,11 @@ func (p *probe) Left(c *part.Context, player string) {
 }
 
 func (p *probe) Snapshot(dst []byte) []byte {
-	dst = protocol.AppendInt(dst, p.n)
-	dst = protocol.AppendArray(dst, len(p.waiting))
+	dst = wire.AppendInt(dst, p.n)
+	dst = wire.AppendArray(dst, len(p.waiting))
 	for _, to := range p.waiting {
-		dst = protocol.AppendStr(protocol.AppendStr(dst, to.Key), to.Session)
-		dst = protocol.AppendBool(protocol.AppendUint(dst, to.Ref), to.Client)
+		dst = wire.AppendStr(wire.AppendStr(dst, to.Key), to.Session)
+		dst = wire.AppendBool(wire.AppendUint(dst, to.Ref), to.Client)
 	}
 	return dst
 }
@@ -185,7 +186,7 @@ func (p *probe) Restore(b []byte) error {
 		panic("a bug in Restore")
 	}
 
-	cur := protocol.NewCursor(b)
+	cur := wire.NewCursor(b)
 	p.n, _ = cur.Int()
 	count, ok := cur.Array()
 	p.waiting = nil

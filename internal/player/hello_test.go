@@ -6,11 +6,12 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // helloWith sends a HELLO that names a session and has further fields.
-func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
+func (r *rig) helloWith(conn uint64, session string, h wire.Hello) heard {
 	r.t.Helper()
 	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
 		Payload: helloPayload(h)})
@@ -25,7 +26,7 @@ func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 // deposit was made, so it must not be executed again.
 func TestSession_LossReexecutesNothing(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		h := r.helloWith(1, "a-session-that-is-gone", protocol.Hello{Ref: 41})
+		h := r.helloWith(1, "a-session-that-is-gone", wire.Hello{Ref: 41})
 		if h.welcome.Resumed || h.welcome.Ref != 41 || h.welcome.SessionMS != 60_000 {
 			t.Fatalf("WELCOME = %+v, want a new session with Ref 41 and SessionMS 60000", h.welcome)
 		}
@@ -35,7 +36,7 @@ func TestSession_LossReexecutesNothing(t *testing.T) {
 		next := r.successor(r.Copy())
 		defer next.Close()
 		wantCode(t, next.call(1, 41, "solo:", "add", nil), protocol.CodeSessionLost)
-		if v := next.helloWith(2, h.welcome.Session, protocol.Hello{Ref: 42}); !v.welcome.Resumed || v.welcome.Ref != 42 {
+		if v := next.helloWith(2, h.welcome.Session, wire.Hello{Ref: 42}); !v.welcome.Resumed || v.welcome.Ref != 42 {
 			t.Fatalf("WELCOME = %+v, want a resume with Ref 42", v.welcome)
 		}
 		wantN(t, next.call(2, 42, "solo:", "add", nil), 1)
@@ -45,14 +46,14 @@ func TestSession_LossReexecutesNothing(t *testing.T) {
 // A restarted app knows neither its session nor its refs.
 func TestHello_LastSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		h := r.helloWith(1, protocol.LastSession, protocol.Hello{Ref: 1}) // there is no last session
+		h := r.helloWith(1, wire.LastSession, wire.Hello{Ref: 1}) // there is no last session
 		if h.welcome.Resumed {
 			t.Fatalf("WELCOME = %+v, want a new session", h.welcome)
 		}
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
 		r.call(1, 7, "solo:", "get", nil)
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
-		v := r.helloWith(2, protocol.LastSession, protocol.Hello{})
+		v := r.helloWith(2, wire.LastSession, wire.Hello{})
 		if !v.welcome.Resumed || v.welcome.Session != h.welcome.Session || v.welcome.Ref != 7 {
 			t.Fatalf("WELCOME = %+v, want the first session resumed with Ref 7", v.welcome)
 		}
@@ -64,26 +65,26 @@ func TestHello_LastSession(t *testing.T) {
 // One client has two connections. The HELLO of the older one took longer.
 func TestHello_LateReplacesNothing(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		s := r.helloWith(1, "", protocol.Hello{Attempt: 9}).welcome.Session
+		s := r.helloWith(1, "", wire.Hello{Attempt: 9}).welcome.Session
 		time.Sleep(time.Minute) // the connection is not young
-		if h := r.helloWith(3, s, protocol.Hello{Attempt: 3}); !h.welcome.Resumed {
+		if h := r.helloWith(3, s, wire.Hello{Attempt: 3}); !h.welcome.Resumed {
 			t.Fatalf("attempt 3 got %+v, want a resume; attempt 9 named no session and does not count", h)
 		}
-		if h := r.helloWith(2, s, protocol.Hello{Attempt: 2}); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable ||
+		if h := r.helloWith(2, s, wire.Hello{Attempt: 2}); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable ||
 			h.goaway.RetryMS < 0 {
 			t.Fatalf("the late attempt 2 got %+v, want a retryable GOAWAY unavailable", h)
 		}
 
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
 		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
-			Payload: helloPayload(protocol.Hello{Attempt: 4})})
+			Payload: helloPayload(wire.Hello{Attempt: 4})})
 		if h := r.conn(4); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("attempt 4 got %+v, want an immediate resume", h)
 		}
-		if h := r.helloWith(5, s, protocol.Hello{}); !h.welcome.Resumed {
+		if h := r.helloWith(5, s, wire.Hello{}); !h.welcome.Resumed {
 			t.Fatalf("HELLO without an attempt number got %+v, want a resume", h)
 		}
-		if h := r.helloWith(6, protocol.LastSession, protocol.Hello{Attempt: 1}); !h.welcome.Resumed {
+		if h := r.helloWith(6, wire.LastSession, wire.Hello{Attempt: 1}); !h.welcome.Resumed {
 			t.Fatalf("a restarted app got %+v, want a resume", h)
 		}
 	})
@@ -92,15 +93,15 @@ func TestHello_LateReplacesNothing(t *testing.T) {
 // Ann's laptop sleeps, and she logs in on her phone. The laptop's resume must not end the phone's session.
 func TestResume_IsNotLogin(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		laptop := r.helloWith(1, "", protocol.Hello{}).welcome.Session
-		tablet := r.helloWith(2, "", protocol.Hello{}).welcome.Session
-		phone := r.helloWith(3, "", protocol.Hello{}).welcome.Session
+		laptop := r.helloWith(1, "", wire.Hello{}).welcome.Session
+		tablet := r.helloWith(2, "", wire.Hello{}).welcome.Session
+		phone := r.helloWith(3, "", wire.Hello{}).welcome.Session
 		next := r.successor(r.Copy())
 		defer next.Close()
 
 		refused := func(conn uint64, session string) {
 			t.Helper()
-			h := next.helloWith(conn, session, protocol.Hello{Attempt: 2})
+			h := next.helloWith(conn, session, wire.Hello{Attempt: 2})
 			if h.goaway == nil || h.goaway.Code != protocol.CodeReplaced || h.goaway.RetryMS != -1 {
 				t.Fatalf("connection %d got %+v, want GOAWAY replaced with RetryMS -1", conn, h)
 			}
@@ -112,7 +113,7 @@ func TestResume_IsNotLogin(t *testing.T) {
 		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far}) // the phone is in a tunnel
 		refused(6, laptop)
 
-		if h := next.helloWith(7, phone, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+		if h := next.helloWith(7, phone, wire.Hello{}); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("the phone got %+v, want a resume", h)
 		}
 	})
@@ -121,7 +122,7 @@ func TestResume_IsNotLogin(t *testing.T) {
 // No login has replaced these sessions, so their clients get a new one.
 func TestHello_UnreplacedSessionGetsNewOne(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		first := r.helloWith(1, "", protocol.Hello{}).welcome.Session
+		first := r.helloWith(1, "", wire.Hello{}).welcome.Session
 		older := r.successor(r.Copy())
 		defer older.Close()
 
@@ -134,11 +135,11 @@ func TestHello_UnreplacedSessionGetsNewOne(t *testing.T) {
 			}
 		}
 
-		isNew("an expired session", r.helloWith(2, first, protocol.Hello{}))
-		isNew("the same, because WELCOME was lost", r.helloWith(3, first, protocol.Hello{}))
-		isNew("another player's session", r.helloWith(4, newSessionID("player/bob", 1), protocol.Hello{}))
-		later := r.helloWith(5, "", protocol.Hello{}).welcome.Session
-		isNew("a later session than the one in a backup", older.helloWith(6, later, protocol.Hello{}))
+		isNew("an expired session", r.helloWith(2, first, wire.Hello{}))
+		isNew("the same, because WELCOME was lost", r.helloWith(3, first, wire.Hello{}))
+		isNew("another player's session", r.helloWith(4, newSessionID("player/bob", 1), wire.Hello{}))
+		later := r.helloWith(5, "", wire.Hello{}).welcome.Session
+		isNew("a later session than the one in a backup", older.helloWith(6, later, wire.Hello{}))
 	})
 }
 
@@ -146,13 +147,13 @@ func TestHello_UnreplacedSessionGetsNewOne(t *testing.T) {
 func TestHello_DelayedIsNotNewerLogin(t *testing.T) {
 	for _, retryAfter := range []time.Duration{5 * time.Second, maxClockSkewMS / 2 * time.Millisecond} {
 		run(t, func(t *testing.T, r *rig) {
-			delayed := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
+			delayed := envelope.NewHello(ann, far, 1, "", wire.Hello{})
 			delayed.Received = uint64(time.Now().UnixMilli())
 			time.Sleep(retryAfter)
 			session := r.hello(2, "").Session
 			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
 			r.Post(delayed)
-			if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+			if h := r.helloWith(3, session, wire.Hello{}); h.welcome == nil || !h.welcome.Resumed {
 				t.Fatalf("HELLO after the delayed login got %+v, want a resume", h)
 			}
 		})
@@ -166,10 +167,10 @@ func TestHello_DelayedResumeKeepsSuccessor(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		time.Sleep(2 * time.Minute)
 
-		successor := r.helloWith(3, expired, protocol.Hello{}).welcome.Session
+		successor := r.helloWith(3, expired, wire.Hello{}).welcome.Session
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
-		r.Post(envelope.NewHello(ann, far, 2, "", protocol.Hello{Session: expired}))
-		if h := r.helloWith(4, successor, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+		r.Post(envelope.NewHello(ann, far, 2, "", wire.Hello{Session: expired}))
+		if h := r.helloWith(4, successor, wire.Hello{}); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("HELLO after the delayed resume got %+v, want a resume", h)
 		}
 	})

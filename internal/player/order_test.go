@@ -14,6 +14,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
 	"gamed/internal/testkit/entitytest"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -127,8 +128,8 @@ func TestBye_WaitsForReplies(t *testing.T) {
 		for _, s := range r.Drain() {
 			if s.Conn == 2 && s.Flags&envelope.FlagClose != 0 {
 				closed = true
-			} else if s.Conn == 2 && len(s.Payload) > protocol.LengthSize {
-				reply, _ := protocol.ParseReply(s.Payload[protocol.LengthSize:])
+			} else if s.Conn == 2 && len(s.Payload) > wire.LengthSize {
+				reply, _ := wire.ParseReply(s.Payload[wire.LengthSize:])
 				answered = answered || reply.Ref == 1 && !closed
 			}
 		}
@@ -192,7 +193,7 @@ func TestRejection_IsFinal(t *testing.T) {
 		amount := part.NewMap().Int("amount", 100).Payload()
 
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
-		givenUp := protocol.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
+		givenUp := wire.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
 		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls}, {Payload: append(givenUp, calls...)}, {Payload: calls}} {
 			e.Kind = envelope.Frames
 			e.Conn = 1

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,7 +22,7 @@ import (
 // pushToOwnStream appends a push to the player's own stream.
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 	p.MarkDependent(entity.OwnStream)
-	p.local.Scratch = protocol.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
+	p.local.Scratch = wire.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
 	frame := bytes.Clone(p.local.Scratch) // the history retains it, so it must have no spare capacity
 	p.ownStream.Push(&p.local.Change, frame)
 	if s := p.session; s != nil && s.canTakePushes() {
@@ -47,7 +48,7 @@ func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 // joins were lost, and retry them before it has read the pushes.
 func endedTopicsIn(frames [][]byte) (topics []string) {
 	for _, frame := range frames {
-		push, _ := protocol.ParsePush(frame[protocol.LengthSize:])
+		push, _ := wire.ParsePush(frame[wire.LengthSize:])
 		if string(push.Event) != protocol.EventEnded {
 			continue
 		}
@@ -62,14 +63,14 @@ func endedTopicsIn(frames [][]byte) (topics []string) {
 // persisted.
 type sessionEndings struct {
 	session string
-	pushes  []protocol.Push
+	pushes  []wire.Push
 }
 
 func (p *Entity) rememberEndings(s *session) {
 	p.lastEndings = nil
-	var pushes []protocol.Push
+	var pushes []wire.Push
 	for _, frame := range p.ownStream.Frames() {
-		if push, _ := protocol.ParsePush(frame[protocol.LengthSize:]); string(push.Event) == protocol.EventEnded && push.Offset > s.startOffset {
+		if push, _ := wire.ParsePush(frame[wire.LengthSize:]); string(push.Event) == protocol.EventEnded && push.Offset > s.startOffset {
 			pushes = append(pushes, push)
 		}
 	}
@@ -80,7 +81,7 @@ func (p *Entity) rememberEndings(s *session) {
 
 // repeatUnseenEndings pushes the "ended" events of an expired session again, for a client that has tried to resume that session. The client
 // would otherwise rejoin all its rooms, including one that has removed it meanwhile.
-func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
+func (p *Entity) repeatUnseenEndings(lostSession string, seen []wire.Seen) {
 	endings := p.lastEndings
 	p.lastEndings = nil
 	if endings == nil || endings.session != lostSession {
@@ -119,7 +120,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 		p.sendSessionUnknown(e) // e's socket is the older one, so it was welcomed by a node that was cut off. The client may reconnect
 		return
 	case !p.isFromSessionConn(e): // the player has connected elsewhere meanwhile
-		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection",
+		f := wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection",
 			RetryMS: -1})
 		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
 		return
@@ -133,7 +134,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(e.Offset)
 	if missed {
-		p.dismissSocket(w.Now(), &protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session"})
+		p.dismissSocket(w.Now(), &wire.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session"})
 		return
 	}
 

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,7 +22,7 @@ func (r *rig) says(conn, offset uint64) heard {
 	return r.conn(conn)
 }
 
-func offsets(list []protocol.Push) (all []uint64) {
+func offsets(list []wire.Push) (all []uint64) {
 	for _, p := range list {
 		all = append(all, p.Offset)
 	}
@@ -110,7 +111,7 @@ func TestSocket_MustResumeIfUnservable(t *testing.T) {
 		if h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || len(h.pushes) > 0 {
 			t.Fatalf("client output = %+v, want GOAWAY unavailable and no pushes", h)
 		}
-		w := r.hello(2, session, protocol.Seen{Topic: "", Offset: 2})
+		w := r.hello(2, session, wire.Seen{Topic: "", Offset: 2})
 		if !w.Resumed || len(w.Missed) != 1 || !w.Missed[0].Missed {
 			t.Fatalf("WELCOME = %+v, want a resume with one missed stream", w)
 		}
@@ -126,7 +127,7 @@ func TestOwnStream_FollowsWelcome(t *testing.T) {
 		session := pushed(t, r, 3)
 		r.Drain()
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session,
-			Payload: helloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
+			Payload: helloPayload(wire.Hello{Seen: []wire.Seen{{Topic: "", Offset: 1}}})})
 
 		var welcomed bool
 		for _, s := range r.Drain() {
@@ -185,7 +186,7 @@ func TestReplicationLag_MakesPlayerBusy(t *testing.T) {
 		r.hello(1, "")
 		r.hush()
 		text := part.NewMap().Text("text", "hi").Payload()
-		var refused []protocol.Reply
+		var refused []wire.Reply
 		ref := uint64(0)
 		for len(refused) == 0 {
 			ref++
@@ -305,7 +306,7 @@ func TestWelcome_ListsEndedMemberships(t *testing.T) {
 			p.finishMessage(w)
 		})
 
-		if got := r.hello(2, session, protocol.Seen{Offset: 2}).Ended; len(got) != 1 || got[0] != "club:missed" {
+		if got := r.hello(2, session, wire.Seen{Offset: 2}).Ended; len(got) != 1 || got[0] != "club:missed" {
 			t.Errorf("Welcome.Ended = %v, want [club:missed]", got)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -37,19 +38,19 @@ var maxPendingHellos = knob.New("player: pending logins", 8, 1)
 
 // rejectIfOutdatedHello rejects a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
 // numbers its attempts, so their order is known. The rejection allows a retry, because a restarted app numbers its attempts from 1 again.
-func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) bool {
+func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *wire.Hello) bool {
 	s := p.session
 	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session != s.id || h.Attempt == 0 || h.Attempt >= s.attempt {
 		return false
 	}
-	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeUnavailable,
 		Reason: "a later connection of this client has taken over the session", RetryMS: 1000}))
 	return true
 }
 
 // deferHelloIfUnconfirmed reports whether a HELLO has to wait until its gateway confirms its socket, and sends the gateway a check. Only a
 // reply to such a check counts: what a gateway said before may be outdated.
-func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) (isDeferred bool) {
+func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, h *wire.Hello) (isDeferred bool) {
 	s := p.session
 	if s == nil || p.isFromSessionConn(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
 		return false
@@ -131,7 +132,7 @@ func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *e
 		frames = p.pendingHellos[index].frames
 	}
 	for _, a := range earlier {
-		p.sendToConn(a.node, a.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+		p.sendToConn(a.node, a.conn, envelope.FlagClose, wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeUnavailable,
 			Reason: "the player logged in on another connection at the same time: send hello again", RetryMS: 100}))
 	}
 

@@ -28,8 +28,8 @@ import (
 	"gamed/internal/player/standings"
 	"gamed/internal/player/tallies"
 	"gamed/internal/shard"
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 )
 
 // Deps is shared by all players of a node. Only its caches change.
@@ -37,7 +37,7 @@ type Deps struct {
 	entity.Deps
 	SessionTTL  time.Duration
 	HeartbeatMS int64
-	Limits      protocol.Limits
+	Limits      wire.Limits
 	Degraded    func() bool
 	PlaysCutOff bool                            // a node without a majority keeps its sockets: the policy is "available"
 	IsScanned   func(topic, player string) bool // a room's scan is about to read the player; may be nil

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -51,7 +52,7 @@ type cachedReply struct {
 func (cr cachedReply) isRefusal() bool { return cr.code() != protocol.CodeOK }
 
 func (cr cachedReply) code() protocol.Code {
-	r, _ := protocol.ParseReply(cr.frame[protocol.LengthSize:])
+	r, _ := wire.ParseReply(cr.frame[wire.LengthSize:])
 	return r.Status
 }
 
@@ -306,10 +307,10 @@ func (rc *replyCache) convertJSONToMsgpack() {
 	list := make([]cachedReply, 0, rc.count)
 	changed := false
 	for _, reply := range rc.all() {
-		if r, ok := protocol.ParseReply(reply.frame[protocol.LengthSize:]); ok && r.Status == protocol.CodeOK {
-			if _, tagged := protocol.TaggedJSON(r.Payload); tagged {
-				if p, err := protocol.Normalize(r.Payload); err == nil {
-					reply.frame = protocol.AppendReply(nil, r.Ref, p)
+		if r, ok := wire.ParseReply(reply.frame[wire.LengthSize:]); ok && r.Status == protocol.CodeOK {
+			if _, tagged := wire.TaggedJSON(r.Payload); tagged {
+				if p, err := wire.Normalize(r.Payload); err == nil {
+					reply.frame = wire.AppendReply(nil, r.Ref, p)
 					changed = true
 				}
 			}

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/player/roomchecks"
 	"gamed/internal/player/standings"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -135,9 +136,9 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	if r := p.session.resume; r != nil { // the player's other rooms are being resumed; this one is added to them
-		r.missed = slices.DeleteFunc(r.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
+		r.missed = slices.DeleteFunc(r.missed, func(m wire.Missed) bool { return m.Topic == e.FromTopic })
 		r.pendingRooms++
-		r.seen = append(r.seen, protocol.Seen{Topic: e.FromTopic})
+		r.seen = append(r.seen, wire.Seen{Topic: e.FromTopic})
 		p.sendResumeToRoom(w, e.FromTopic)
 		return
 	}
@@ -157,5 +158,5 @@ func (p *Entity) isResumeReplyForOldSocket(e *envelope.Envelope) bool {
 	if e.Conn == 0 || e.Answer().Code != protocol.CodeOK || s == nil || s.conn == 0 || p.isFromSessionConn(e) || !s.isMemberOf(e.FromTopic) {
 		return false
 	}
-	return s.resume == nil || slices.ContainsFunc(s.resume.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
+	return s.resume == nil || slices.ContainsFunc(s.resume.missed, func(m wire.Missed) bool { return m.Topic == e.FromTopic })
 }

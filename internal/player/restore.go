@@ -12,7 +12,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Restore implements shard.Entity: the player continues on this node, from a copy, from the store, or from the entity that it replaces.
@@ -54,14 +54,14 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 // parseUint reads a section that is one number; 0 if there is no such section.
 func parseUint(b []byte) uint64 {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	n, _ := c.Uint()
 	return n
 }
 
 // parseUintList reads a section that is a list of numbers, up to the first corrupt entry.
 func parseUintList(b []byte) (list []uint64) {
-	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(b); len(c.Rest()) > 0; {
 		n, ok := c.Uint()
 		if !ok {
 			break
@@ -100,11 +100,11 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		if !isAnswer {
 			continue
 		}
-		c := protocol.NewCursor(b)
+		c := wire.NewCursor(b)
 		n, err := strconv.ParseUint(ref, 10, 64)
 		seq, ok := c.Uint()
 		fingerprint, okFingerprint := c.Uint()
-		if err != nil || !ok || !okFingerprint || len(c.Rest()) < protocol.LengthSize {
+		if err != nil || !ok || !okFingerprint || len(c.Rest()) < wire.LengthSize {
 			p.deps.Log.Error("dropped a corrupt cached reply during restore", "key", p.Key, "ref", ref)
 			continue
 		}

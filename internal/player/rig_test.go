@@ -21,7 +21,7 @@ import (
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -95,7 +95,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 		ExpectedPanic: "a handler ended its goroutine",
 	})
 	r.deps = &Deps{Deps: r.Deps, SessionTTL: time.Minute, HeartbeatMS: 15000, Degraded: r.split.Load, PlaysCutOff: true,
-		Limits: protocol.Limits{Outstanding: MaxOpenCalls}, Metrics: r.metrics}
+		Limits: wire.Limits{Outstanding: MaxOpenCalls}, Metrics: r.metrics}
 	return r
 }
 
@@ -108,10 +108,10 @@ func (r *rig) speak() {
 func (r *rig) hush() { r.Pair.Mute(true) }
 
 // hello sends HELLO on a connection, and returns the WELCOME.
-func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol.Welcome {
+func (r *rig) hello(conn uint64, session string, seen ...wire.Seen) wire.Welcome {
 	r.t.Helper()
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
-		Payload: helloPayload(protocol.Hello{Seen: seen})}
+		Payload: helloPayload(wire.Hello{Seen: seen})}
 	r.sayHello(e)
 	w := r.conn(conn)
 	if w.welcome == nil {
@@ -120,7 +120,7 @@ func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol
 	return *w.welcome
 }
 
-func helloPayload(h protocol.Hello) []byte { return envelope.NewHello(ann, far, 0, "", h).Payload }
+func helloPayload(h wire.Hello) []byte { return envelope.NewHello(ann, far, 0, "", h).Payload }
 
 // leftSession returns the session that a Leave names.
 func leftSession(s sent) string { return envelopetest.As[membership.Leave](&s.Envelope).Session }
@@ -141,16 +141,16 @@ func (r *rig) sayHello(e envelope.Envelope) {
 
 // heard has everything that was sent to a connection.
 type heard struct {
-	welcome *protocol.Welcome
-	goaway  *protocol.Goaway
-	replies []protocol.Reply
-	pushes  []protocol.Push
+	welcome *wire.Welcome
+	goaway  *wire.Goaway
+	replies []wire.Reply
+	pushes  []wire.Push
 	raw     [][]byte // the replies' frames
 	probes  int      // the number of AskSeen messages
 	asked   bool     // whether AskOpen was sent, as it is to a connection that wants to take over
 }
 
-func (h heard) reply(t *testing.T, ref uint64) protocol.Reply {
+func (h heard) reply(t *testing.T, ref uint64) wire.Reply {
 	t.Helper()
 	for _, r := range h.replies {
 		if r.Ref == ref {
@@ -158,7 +158,7 @@ func (h heard) reply(t *testing.T, ref uint64) protocol.Reply {
 		}
 	}
 	t.Fatalf("no reply to %d: %+v", ref, h.replies)
-	return protocol.Reply{}
+	return wire.Reply{}
 }
 
 // conn returns what was sent to a connection since the last drain, and keeps the rest.
@@ -180,29 +180,29 @@ func (h *heard) parse(t *testing.T, b []byte) {
 	for len(b) > 0 {
 		n := 4 + int(binary.BigEndian.Uint32(b))
 		body := b[4:n]
-		kind, _ := protocol.FrameKind(body)
+		kind, _ := wire.FrameKind(body)
 		switch kind {
-		case protocol.KindWelcome:
-			w, ok := protocol.ParseWelcome(body)
+		case wire.KindWelcome:
+			w, ok := wire.ParseWelcome(body)
 			if !ok {
 				t.Fatal("malformed WELCOME")
 			}
 			h.welcome = &w
-		case protocol.KindGoaway:
-			g, ok := protocol.ParseGoaway(body)
+		case wire.KindGoaway:
+			g, ok := wire.ParseGoaway(body)
 			if !ok {
 				t.Fatal("malformed GOAWAY")
 			}
 			h.goaway = &g
-		case protocol.KindReply:
-			p, ok := protocol.ParseReply(body)
+		case wire.KindReply:
+			p, ok := wire.ParseReply(body)
 			if !ok {
 				t.Fatal("malformed REPLY")
 			}
 			h.replies = append(h.replies, p)
 			h.raw = append(h.raw, b[:n])
-		case protocol.KindPush:
-			p, ok := protocol.ParsePush(body)
+		case wire.KindPush:
+			p, ok := wire.ParsePush(body)
 			if !ok {
 				t.Fatal("malformed PUSH")
 			}
@@ -218,7 +218,7 @@ func (h *heard) parse(t *testing.T, b []byte) {
 type frames []byte
 
 func (f frames) call(ref uint64, topic, event string, payload part.Payload) frames {
-	return protocol.AppendCall(f, ref, topic, event, payload)
+	return wire.AppendCall(f, ref, topic, event, payload)
 }
 
 // send sends ann the calls of one read, and returns what was sent to the connection.
@@ -229,7 +229,7 @@ func (r *rig) send(conn uint64, f frames) heard {
 }
 
 // call sends one call, which must be answered at once.
-func (r *rig) call(conn, ref uint64, topic, event string, payload part.Payload) protocol.Reply {
+func (r *rig) call(conn, ref uint64, topic, event string, payload part.Payload) wire.Reply {
 	r.t.Helper()
 	h := r.send(conn, frames{}.call(ref, topic, event, payload))
 	return h.reply(r.t, ref)

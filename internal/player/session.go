@@ -18,6 +18,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -57,7 +58,7 @@ type session struct {
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 
-	goaway *protocol.Goaway // sent to the socket, which has not closed yet
+	goaway *wire.Goaway // sent to the socket, which has not closed yet
 }
 
 // pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
@@ -65,8 +66,8 @@ type pendingResume struct {
 	ownOffset    uint64   // the client has the own stream up to this offset
 	pendingRooms int      // rooms that have not replied
 	queuedRooms  []string // the topics of those among them that wait for a slot, see maxOpenResumes
-	seen         []protocol.Seen
-	missed       []protocol.Missed
+	seen         []wire.Seen
+	missed       []wire.Missed
 }
 
 func (s *session) openCallIndex(ref uint64) int {
@@ -95,9 +96,9 @@ func (s *session) isSpectatorOf(topic string) bool {
 
 // handleHello begins a session, or resumes the one that the client names.
 func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
-	h, _ := protocol.ParseHello(e.Payload) // the gateway encoded it. If it is corrupt, the client simply named nothing
+	h, _ := wire.ParseHello(e.Payload) // the gateway encoded it. If it is corrupt, the client simply named nothing
 	if rejection, ok := p.admitLogin(w, e); !ok {
-		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, rejection))
+		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, wire.AppendGoaway(nil, rejection))
 		return
 	}
 	if p.rejectIfSupersededLogin(e) || p.rejectIfOutdatedHello(e, &h) || p.deferHelloIfUnconfirmed(w, e, &h) {
@@ -114,10 +115,10 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		defer p.closeEarlierHellosAndRunCalls(w, e)
 	}
 
-	isResume := s != nil && (e.Session == s.id || e.Session == protocol.LastSession) && s.isWithinScope(e)
+	isResume := s != nil && (e.Session == s.id || e.Session == wire.LastSession) && s.isWithinScope(e)
 	if s != nil && s.conn != 0 && !isRepeat {
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection", RetryMS: -1}))
+		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil,
+			wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection", RetryMS: -1}))
 		s.conn = 0
 	}
 
@@ -127,7 +128,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 			p.endSession(w, part.DownEnded)
 		}
 		s = &session{id: id, startOffset: p.ownStream.Offset(), startTerm: p.startTerm()}
-		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it retries no old calls
+		if e.Session != wire.LastSession { // the client asks for the last session when it was restarted. Then it retries no old calls
 			s.highestLostRef = h.Ref
 			s.replies.raiseHighestRef(h.Ref)
 		}
@@ -218,17 +219,17 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	r := p.session.resume
 	switch a.Code {
 	case protocol.CodeOK:
-		r.missed = append(r.missed, protocol.Missed{Topic: topic, Missed: hasMissed})
+		r.missed = append(r.missed, wire.Missed{Topic: topic, Missed: hasMissed})
 	case protocol.CodeNotFound:
 		if !p.session.isMemberOf(topic) { // the game has removed the player. Otherwise the room has lost its member, who joins again
 			break
 		}
 		p.removeMembership(w.Now(), topic)
 		p.notifyPartOfLeave(w, topic)
-		r.missed = append(r.missed, protocol.Missed{Topic: topic, Missed: true})
+		r.missed = append(r.missed, wire.Missed{Topic: topic, Missed: true})
 	default:
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + topic + " cannot be reached", RetryMS: 1000}))
+		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil,
+			wire.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + topic + " cannot be reached", RetryMS: 1000}))
 		p.markDisconnected(w)
 		return
 	}
@@ -300,15 +301,15 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 
 	p.repeatUnsavedPushes()
 	for _, view := range s.views {
-		if !slices.ContainsFunc(missedByTopic, func(m protocol.Missed) bool { return m.Topic == view.topic }) {
-			missedByTopic = append(missedByTopic, protocol.Missed{Topic: view.topic})
+		if !slices.ContainsFunc(missedByTopic, func(m wire.Missed) bool { return m.Topic == view.topic }) {
+			missedByTopic = append(missedByTopic, wire.Missed{Topic: view.topic})
 		}
 	}
 	if isResumed {
-		missedByTopic = append([]protocol.Missed{{Topic: "", Missed: missed}}, missedByTopic...)
+		missedByTopic = append([]wire.Missed{{Topic: "", Missed: missed}}, missedByTopic...)
 	}
 
-	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: isResumed,
+	f := wire.AppendWelcome(nil, wire.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: isResumed,
 		Missed: missedByTopic, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.replies.highestRef, SessionMS: p.deps.SessionTTL.Milliseconds(), Ended: endedTopicsIn(frames)})
 	lastPushes := s.closedRooms.replay(&p.local.Change, endedTopicsIn(frames), s.resume.seen)
@@ -471,19 +472,19 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 	}
 
 	p.beginMessage()
-	p.closeSession(w, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1})
+	p.closeSession(w, wire.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1})
 	p.finishMessage(w)
 	return true
 }
 
 // closeSession ends the session, if there is one, and closes its socket.
-func (p *Entity) closeSession(w *shard.Worker, goaway protocol.Goaway) {
+func (p *Entity) closeSession(w *shard.Worker, goaway wire.Goaway) {
 	p.pendingHellos = nil // the gateways resend these HELLOs, so the logins are checked again
 	if p.session == nil {
 		return
 	}
 	if p.session.conn != 0 {
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil, goaway))
 	}
 
 	p.session.conn = 0
@@ -541,7 +542,7 @@ func (p *Entity) nextSessionDeadline() (at time.Time, ok bool) {
 	return at, ok
 }
 
-func seenOffset(seen []protocol.Seen, topic string) (uint64, bool) {
+func seenOffset(seen []wire.Seen, topic string) (uint64, bool) {
 	for _, s := range seen {
 		if s.Topic == topic {
 			return s.Offset, true

@@ -19,6 +19,7 @@ import (
 	"gamed/internal/shard/resend"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -34,10 +35,10 @@ func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 
 // resume sends HELLO and replies on behalf of the rooms. rooms maps each topic to whether the client missed pushes. Other rooms do not
 // know the player.
-func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ...protocol.Seen) (protocol.Welcome, []sent) {
+func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ...wire.Seen) (wire.Welcome, []sent) {
 	r.t.Helper()
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session,
-		Payload: helloPayload(protocol.Hello{Seen: seen})}
+		Payload: helloPayload(wire.Hello{Seen: seen})}
 	r.sayHello(e)
 
 	asked := r.routed()
@@ -73,14 +74,14 @@ func TestResume_DetectsLostPushes(t *testing.T) {
 			r.Post(envelope.NewCall(envelope.Cast, "player/bob", "probe:a", part.Address{Player: "ann", Topic: "probe:a"}, "push", nil))
 		}
 		for i, seen := range []uint64{1, 1, 2} { // the first WELCOME is lost
-			if w := r.hello(uint64(2+i), session, protocol.Seen{Offset: seen}); missedOf(w)[""] != (seen == 1) {
+			if w := r.hello(uint64(2+i), session, wire.Seen{Offset: seen}); missedOf(w)[""] != (seen == 1) {
 				t.Errorf("resume %d: Missed = %+v, want the own stream missed only from offset 1", i+1, w.Missed)
 			}
 		}
 	})
 }
 
-func missedOf(w protocol.Welcome) map[string]bool {
+func missedOf(w wire.Welcome) map[string]bool {
 	m := map[string]bool{}
 	for _, x := range w.Missed {
 		m[x.Topic] = x.Missed
@@ -143,10 +144,10 @@ func TestResume_ReplaysOwnStream(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "push"})
 
-		check := func(conn uint64, want []uint64, missed bool, seen ...protocol.Seen) {
+		check := func(conn uint64, want []uint64, missed bool, seen ...wire.Seen) {
 			t.Helper()
 			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session,
-				Payload: helloPayload(protocol.Hello{Seen: seen})}
+				Payload: helloPayload(wire.Hello{Seen: seen})}
 			r.sayHello(e)
 			h := r.conn(conn)
 			if h.welcome == nil || !h.welcome.Resumed || h.welcome.Session != w.Session {
@@ -164,19 +165,19 @@ func TestResume_ReplaysOwnStream(t *testing.T) {
 				t.Fatalf("replayed %v, want %v", got, want)
 			}
 		}
-		check(2, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2})
+		check(2, []uint64{3}, false, wire.Seen{Topic: "", Offset: 2})
 
 		// the stream is not named: all pushes since the session began
 		check(3, []uint64{1, 2, 3}, false)
-		check(4, nil, false, protocol.Seen{Topic: "", Offset: 3}) // nothing to replay
+		check(4, nil, false, wire.Seen{Topic: "", Offset: 3}) // nothing to replay
 
 		// the offset is beyond the end of the stream
-		check(5, nil, true, protocol.Seen{Topic: "", Offset: 4})
-		check(6, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2}, protocol.Seen{Topic: "rooms:x", Offset: 9}) // not joined: ignored
+		check(5, nil, true, wire.Seen{Topic: "", Offset: 4})
+		check(6, []uint64{3}, false, wire.Seen{Topic: "", Offset: 2}, wire.Seen{Topic: "rooms:x", Offset: 9}) // not joined: ignored
 		for n := range 70 {
 			r.send(6, push(10+n))
 		}
-		check(7, nil, true, protocol.Seen{Topic: "", Offset: 3}) // the history does not reach so far, so nothing is replayed
+		check(7, nil, true, wire.Seen{Topic: "", Offset: 3}) // the history does not reach so far, so nothing is replayed
 
 		v := r.hello(8, "")
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 8, Node: far})
@@ -197,7 +198,7 @@ func TestResume_QueriesRooms(t *testing.T) {
 		r.joinRoom(1, 3, w.Session, "probe:c")
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 
-		got, asked := r.resume(2, w.Session, map[string]bool{"rooms:a": false, "rooms:b": true}, protocol.Seen{Topic: "rooms:a", Offset: 7})
+		got, asked := r.resume(2, w.Session, map[string]bool{"rooms:a": false, "rooms:b": true}, wire.Seen{Topic: "rooms:a", Offset: 7})
 		if len(asked) != 3 {
 			t.Fatalf("Resume requests = %+v, want three", asked)
 		}
@@ -231,7 +232,7 @@ func TestResume_LimitsConcurrentRooms(t *testing.T) {
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.Drain()
 
-		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Payload: helloPayload(protocol.Hello{})})
+		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Payload: helloPayload(wire.Hello{})})
 		answered := map[string]bool{}
 		for asked := r.routed(); len(asked) > 0; asked = r.routed() {
 			if len(asked) > maxOpenResumes.Value() {
@@ -277,7 +278,7 @@ func TestMemberships_ExcessIsShed(t *testing.T) {
 		r.entity(setAddress)
 		memory.SetUsed(limit * 70 / 100)
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
-		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 3, Node: far, Session: session, Payload: helloPayload(protocol.Hello{})})
+		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 3, Node: far, Session: session, Payload: helloPayload(wire.Hello{})})
 		if asked := r.routedOfKind(envelope.Resume); len(asked) > 0 || r.conn(3).goaway == nil {
 			t.Fatalf("Resume requests under memory pressure = %d, want 0 and GOAWAY", len(asked))
 		}
@@ -433,7 +434,7 @@ func TestSocket_CloseNotifiesRooms(t *testing.T) {
 
 		time.Sleep(time.Minute - time.Second)
 		rooms := map[string]bool{"watch:a": false, "probe:a": false}
-		v, _ := r.resume(2, w.Session, rooms, protocol.Seen{Topic: "", Offset: 0})
+		v, _ := r.resume(2, w.Session, rooms, wire.Seen{Topic: "", Offset: 0})
 		if !v.Resumed {
 			t.Fatal("Resumed = false within the TTL, want true")
 		}
@@ -773,7 +774,7 @@ func TestHello_Retry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole,
-			Payload: helloPayload(protocol.Hello{})}
+			Payload: helloPayload(wire.Hello{})}
 		r.Post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first HELLO got %+v, want AskOpen and no replies", h)
@@ -801,7 +802,7 @@ func TestHello_Concurrent(t *testing.T) {
 	hello := func(conn uint64, flags envelope.Flags) envelope.Envelope {
 		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()),
 			Role:    part.AnyRole,
-			Payload: helloPayload(protocol.Hello{})}
+			Payload: helloPayload(wire.Hello{})}
 	}
 
 	gone := func(r *rig, conn uint64) { r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
@@ -899,7 +900,7 @@ func TestHello_OvertakesClose(t *testing.T) {
 		}
 
 		r.hello(1, "")
-		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(protocol.Hello{})}
+		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(wire.Hello{})}
 		r.Post(e)
 		question(2, socketCheckDelay)
 		e.Age = time.Millisecond // its socket was opened 1 ms ago, before that of the current connection

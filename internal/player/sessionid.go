@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -77,16 +78,16 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 	}
 
 	currentLogin, _ := loginTimeOf(p.Key, p.session.id)
-	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
+	goaway := wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
 	switch namedLogin, isResume := loginTimeOf(p.Key, hello.Session); {
 	case isResume && namedLogin < currentLogin:
 	case !isResume && hello.Received != 0 && hello.Received+maxClockSkewMS <= currentLogin:
-		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has superseded this one", RetryMS: 1000}
+		goaway = wire.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has superseded this one", RetryMS: 1000}
 	default:
 		return false
 	}
 
-	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, wire.AppendGoaway(nil, goaway))
 	return true
 }
 

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -86,7 +87,7 @@ func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 		}
 		for i, effects := 0, p.local.Context.Outcome().Effects; i < len(effects); i++ {
 			if e := &effects[i]; e.Kind == part.EffectPush {
-				p.local.out.frames = protocol.AppendPush(p.local.out.frames, "", 0, e.Event, entity.ToMsgpack(e.Payload))
+				p.local.out.frames = wire.AppendPush(p.local.out.frames, "", 0, e.Event, entity.ToMsgpack(e.Payload))
 				p.local.out.hasOwnPushes = true
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -24,7 +25,7 @@ import (
 func TestStanding_RequestIsRetried(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.send(1, frames(protocol.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap)))
+		r.send(1, frames(wire.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap)))
 		for i := range 3 {
 			asked := r.routed()
 			if len(asked) != 1 || asked[0].Event != part.StandingEvent || asked[0].Age != (1<<i-1)*timing.UrgentResend {
@@ -40,7 +41,7 @@ func TestStanding_RequestIsRetried(t *testing.T) {
 func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		both := protocol.AppendCall(protocol.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap), 2, "quiz:a", "add", part.EmptyMap)
+		both := wire.AppendCall(wire.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap), 2, "quiz:a", "add", part.EmptyMap)
 		if got := r.send(1, frames(both)).replies; len(got) > 0 {
 			t.Fatalf("replies before the standing = %+v, want none", got)
 		}
@@ -147,7 +148,7 @@ func TestContributions_KeptUntilRoundIsFinal(t *testing.T) {
 func TestStanding_ParkedCallsKeepOrderIfRoomIsBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.send(1, frames(protocol.AppendCall(protocol.AppendCall(nil, 1, "quiz:a", "catch up", nil), 2, "quiz:a", "add", part.EmptyMap)))
+		r.send(1, frames(wire.AppendCall(wire.AppendCall(nil, 1, "quiz:a", "catch up", nil), 2, "quiz:a", "add", part.EmptyMap)))
 		asked := r.routed()
 		r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
 		r.Post(asked[1].Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))

@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // dirtyFlags records which sections of the player's state a message has changed. It does not cover the sections that are added to the
@@ -36,7 +36,7 @@ func (p *Entity) putReplyAndWatermarkSections(ringOffset uint32) {
 }
 
 func (p *Entity) putReplySection(c *state.Change, reply cachedReply) {
-	p.local.Scratch = append(protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], reply.seq), reply.fingerprint), reply.frame...)
+	p.local.Scratch = append(wire.AppendUint(wire.AppendUint(p.local.Scratch[:0], reply.seq), reply.fingerprint), reply.frame...)
 	c.Put(replySectionName(reply.ref), p.local.Scratch)
 }
 
@@ -51,7 +51,7 @@ func (p *Entity) deleteEvictedReplySections() {
 
 func (p *Entity) putRefWatermarksSection(c *state.Change) {
 	cache := &p.session.replies
-	watermarks := protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], cache.highestRef), cache.highestEvicted)
+	watermarks := wire.AppendUint(wire.AppendUint(p.local.Scratch[:0], cache.highestRef), cache.highestEvicted)
 	p.local.Scratch = p.appendOldRefsStillRetryable(watermarks)
 	c.Put(state.RefsSection, p.local.Scratch)
 }
@@ -62,13 +62,13 @@ func (p *Entity) appendOldRefsStillRetryable(b []byte) []byte {
 	cache := &p.session.replies
 	for _, ref := range cache.retryRefs {
 		if ref <= cache.highestEvicted {
-			b = protocol.AppendUint(b, ref)
+			b = wire.AppendUint(b, ref)
 		}
 	}
 
 	for _, o := range p.session.openCalls {
 		if o.ref <= cache.highestEvicted {
-			b = protocol.AppendUint(b, o.ref)
+			b = wire.AppendUint(b, o.ref)
 		}
 	}
 	return b
@@ -78,7 +78,7 @@ func (p *Entity) putOpenCallsSection(c *state.Change) {
 	b := p.local.Scratch[:0]
 	for _, o := range p.session.openCalls {
 		if o.isReplicated() && !isCastRef(o.ref) {
-			b = protocol.AppendUint(b, o.ref)
+			b = wire.AppendUint(b, o.ref)
 		}
 	}
 	p.local.Scratch = b
@@ -173,18 +173,18 @@ func (p *Entity) SnapshotCommitted(c *state.Change) bool {
 
 // appendEncoded encodes the session without its replies.
 func (s *session) appendEncoded(b []byte) []byte {
-	b = protocol.AppendStr(b, s.id)
-	b = protocol.AppendStr(b, s.node.Name)
-	b = protocol.AppendUint(b, s.node.Boot)
-	b = protocol.AppendUint(b, s.conn)
-	b = protocol.AppendBool(b, s.isText)
-	b = protocol.AppendStr(b, s.role)
-	b = protocol.AppendUint(b, s.startOffset)
-	b = protocol.AppendUint(b, s.highestLostRef)
-	b = protocol.AppendUint(b, s.attempt)
+	b = wire.AppendStr(b, s.id)
+	b = wire.AppendStr(b, s.node.Name)
+	b = wire.AppendUint(b, s.node.Boot)
+	b = wire.AppendUint(b, s.conn)
+	b = wire.AppendBool(b, s.isText)
+	b = wire.AppendStr(b, s.role)
+	b = wire.AppendUint(b, s.startOffset)
+	b = wire.AppendUint(b, s.highestLostRef)
+	b = wire.AppendUint(b, s.attempt)
 	b = appendTopics(b, s.topics)
 	if s.conn == 0 {
-		b = protocol.AppendInt(b, s.disconnectedAtMS)
+		b = wire.AppendInt(b, s.disconnectedAtMS)
 	}
 
 	// Each of the remaining values is omitted if it and all later ones are zero.
@@ -193,7 +193,7 @@ func (s *session) appendEncoded(b []byte) []byte {
 	needsSpectating := len(s.spectating) > 0 || needsClaims
 	needsIdentity := s.identity != (part.Identity{}) || needsSpectating
 	if s.startTerm != 0 || needsIdentity {
-		b = protocol.AppendUint(b, s.startTerm)
+		b = wire.AppendUint(b, s.startTerm)
 	}
 	if needsIdentity {
 		b = appendIdentity(b, &s.identity)
@@ -202,24 +202,24 @@ func (s *session) appendEncoded(b []byte) []byte {
 		b = appendTopics(b, s.spectating)
 	}
 	if needsClaims {
-		b = protocol.AppendStr(b, s.identity.Claims)
+		b = wire.AppendStr(b, s.identity.Claims)
 	}
 	if isDisplaced {
-		b = protocol.AppendBool(b, true)
+		b = wire.AppendBool(b, true)
 	}
 	return b
 }
 
 func appendTopics(b []byte, topics []string) []byte {
-	b = protocol.AppendArray(b, len(topics))
+	b = wire.AppendArray(b, len(topics))
 	for _, topic := range topics {
-		b = protocol.AppendStr(b, topic)
+		b = wire.AppendStr(b, topic)
 	}
 	return b
 }
 
 func parseSession(b []byte) (*session, bool) {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	s := &session{}
 	good := true
 	text := func() string {

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/entity/tasks"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -215,7 +216,7 @@ func TestTask_AfterOwnerChange(t *testing.T) {
 		}
 
 		for what, next := range map[string]*rig{"killed": killed, "moved": moved} {
-			next.hello(1, next.session(), protocol.Seen{})
+			next.hello(1, next.session(), wire.Seen{})
 			time.Sleep(5 * time.Millisecond)
 			got := next.own()
 			slices.Sort(got)

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/player/standings"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -128,7 +129,7 @@ func (p *Entity) pushMembershipEnd(topic string, reason part.EndReason) {
 func (p *Entity) cancelStateRequests(topic string) {
 	s := p.session
 	if s.resume != nil {
-		s.resume.missed = slices.DeleteFunc(s.resume.missed, func(m protocol.Missed) bool { return m.Topic == topic })
+		s.resume.missed = slices.DeleteFunc(s.resume.missed, func(m wire.Missed) bool { return m.Topic == topic })
 	}
 	p.CancelRequests(func(q *entity.Request) bool { return q.Topic == topic && membership.IsStateRequest(&q.Envelope) })
 	s.openCalls = slices.DeleteFunc(s.openCalls, func(o openCall) bool { return o.stateTopic == topic })

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -80,7 +81,7 @@ func (p *Entity) endSetBackIfStatesAreSent() {
 // requestTopicState requests the topic's state from the game. The reply goes to the client, see sendTopicState.
 func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.session.internalRefs++
-	join := protocol.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap}
+	join := wire.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap}
 	p.dispatchCall(w, &clientCall{Call: join, origin: forState, priority: envelope.FlagUrgent})
 }
 
@@ -103,14 +104,14 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 	case a.Code == protocol.CodeOK:
 		p.flushToClient()
 		at := streamOffsetOf(a.Payload)
-		e := envelope.NewOut(p.session.conn, envelope.FlagState, protocol.AppendPush(nil, topic, at, stateEvent, entity.ToMsgpack(a.Payload)))
+		e := envelope.NewOut(p.session.conn, envelope.FlagState, wire.AppendPush(nil, topic, at, stateEvent, entity.ToMsgpack(a.Payload)))
 		e.OpenTopic(topic, at)
 		p.Outbox.ToNode(p.session.node, &e)
 		p.endSetBackIfStatesAreSent()
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flushToClient()
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be sent: resume", RetryMS: 1000}))
+		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil,
+			wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be sent: resume", RetryMS: 1000}))
 	default: // a game without join has no state to send
 		p.releaseHeldPushesAfterReply(topic, nil)
 		if !p.session.isMemberOf(topic) { // the room has lost the member, and does not take it back
@@ -130,17 +131,17 @@ func shortenJoinReply(frame []byte, ref uint64, answer part.Payload) []byte {
 	if len(frame) <= maxCachedJoinBytes {
 		return frame
 	}
-	shortened := part.WithOffset(part.EmptyMap, streamOffsetOf(answer)).With(shortenedKey, protocol.AppendBool(nil, true))
-	return protocol.AppendReply(nil, ref, shortened)
+	shortened := part.WithOffset(part.EmptyMap, streamOffsetOf(answer)).With(shortenedKey, wire.AppendBool(nil, true))
+	return wire.AppendReply(nil, ref, shortened)
 }
 
 // canReexecuteJoin reports whether a retried call is a join whose reply was shortened, and the game can return its state again. That is
 // idempotent only for a member. A player who has left would be a member again.
-func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
+func (s *session) canReexecuteJoin(c *wire.Call, cached cachedReply) bool {
 	if string(c.Event) != joinEvent || !s.isMemberOf(string(c.Topic)) {
 		return false
 	}
-	reply, _ := protocol.ParseReply(cached.frame[protocol.LengthSize:])
+	reply, _ := wire.ParseReply(cached.frame[wire.LengthSize:])
 	fields := part.Payload(reply.Payload).Fields()
 	_, leaving := s.pendingJoinsAndLeaves()
 	return fields.Has(shortenedKey) && !slices.Contains(leaving, string(c.Topic))

@@ -6,6 +6,7 @@ import (
 	"gamed/game"
 	"gamed/internal/cli/catalog"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -44,11 +45,11 @@ func (a *rawAccount) Call(c *part.Context, m *part.Message) {
 }
 
 func (a *rawAccount) Snapshot(dst []byte) []byte {
-	return protocol.AppendInt(protocol.AppendInt(dst, a.balance), a.deposits)
+	return wire.AppendInt(wire.AppendInt(dst, a.balance), a.deposits)
 }
 
 func (a *rawAccount) Restore(b []byte) error {
-	cur := protocol.NewCursor(b)
+	cur := wire.NewCursor(b)
 	a.balance, _ = cur.Int()
 	return part.Payload(cur.Rest()).Decode(&a.deposits)
 }
@@ -74,7 +75,7 @@ var (
 
 func depositor(t testing.TB, g part.Game) *reader {
 	payload := part.NewMap().Int("amount", 7).Text("note", "for lunch").Payload()
-	return newReaderOf(t, 100, 1, g, protocol.Call{Topic: []byte(g.Name + ":"), Event: []byte("deposit"), Payload: payload})
+	return newReaderOf(t, 100, 1, g, wire.Call{Topic: []byte(g.Name + ":"), Event: []byte("deposit"), Payload: payload})
 }
 
 func BenchmarkAPI(b *testing.B) {

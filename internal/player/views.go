@@ -11,8 +11,9 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // A game can synchronize its player part to the client. To the client that looks like a room: it joins the topic, and gets "sync" pushes
@@ -153,7 +154,7 @@ func (p *Entity) bufferViewDiff(view *ownView, current *delta.View) error {
 		return err
 	}
 	for _, chunk := range chunks {
-		p.local.out.frames = protocol.AppendPush(p.local.out.frames, view.topic, 0, delta.Event, chunk)
+		p.local.out.frames = wire.AppendPush(p.local.out.frames, view.topic, 0, delta.Event, chunk)
 	}
 	p.local.out.hasOwnPushes = true
 	view.sent = current

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // An entity that only waits for distant timers is evicted, and leaves an alarm on the owner and the followers. Alarms are not persisted:
@@ -79,14 +79,14 @@ func hashAlarm(key string, a Alarm) uint64 {
 
 func (s *alarmSet) encode(keys []string) (body []byte) {
 	for _, key := range keys {
-		body = protocol.AppendUint(protocol.AppendStr(body, key), uint64(s.byKey[key]))
+		body = wire.AppendUint(wire.AppendStr(body, key), uint64(s.byKey[key]))
 	}
 	return body
 }
 
 // apply sets the alarms that encode has written. It returns false if they are corrupt.
 func (s *alarmSet) apply(body []byte) bool {
-	for r := (wireReader{Cursor: protocol.NewCursor(body)}); len(r.Rest()) > 0; {
+	for r := (wireReader{Cursor: wire.NewCursor(body)}); len(r.Rest()) > 0; {
 		key := string(r.readBytes())
 		a := Alarm(r.readUint())
 		if r.isBad {

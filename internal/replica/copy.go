@@ -12,7 +12,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // copyState is the replication state of a partition on a node that does not own it. The entities' states are in partition.records.
@@ -185,7 +185,7 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 	var keys []byte
 	want := func(key string) {
 		p.copy.awaitingSnapshot[key] = struct{}{}
-		keys = protocol.AppendStr(keys, key)
+		keys = wire.AppendStr(keys, key)
 	}
 	for key, version := range sched.Range(ownerVersions) {
 		r := p.records[key]

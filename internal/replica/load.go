@@ -15,7 +15,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // readJob is a job for the store writer.
@@ -401,7 +401,7 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 		w := snapshotRequest{Until: min(l.Until, lastKeyOfPage(page))}
 		for _, key := range slices.Sorted(maps.Keys(differing)) {
 			if key <= w.Until && p.records[key] == nil {
-				w.Keys = protocol.AppendStr(w.Keys, key)
+				w.Keys = wire.AppendStr(w.Keys, key)
 			}
 		}
 		_ = p.sendSyncMessage(p.ownerNode, &syncMessage{Round: id, Wants: &w})

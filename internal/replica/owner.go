@@ -10,7 +10,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // ownerState is the replication state of a partition on the node that owns it. The entities' states are in partition.records.
@@ -394,7 +394,7 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 	}
 
 	f.waitingSince = p.parent.opt.Now()
-	for c := protocol.NewCursor(request.Keys); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(request.Keys); len(c.Rest()) > 0; {
 		key, ok := c.Text()
 		if !ok {
 			break

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Each seed simulates one partition on a few nodes. A correct leader writes the tables, and they reach each node after a different
@@ -91,14 +91,14 @@ type partEntity struct {
 func (e *partEntity) whole(c *state.Change) {
 	b := []byte{}
 	for _, n := range e.done {
-		b = protocol.AppendUint(b, n)
+		b = wire.AppendUint(b, n)
 	}
 	c.Put("done", b)
 	c.Put("pad", make([]byte, len(e.done)%8/7*pieceSize.Value())) // sometimes the state is so large that it is sent in pieces
 }
 
 func parseDone(s state.Sections) (done []uint64) {
-	for c := protocol.NewCursor(s["done"]); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(s["done"]); len(c.Rest()) > 0; {
 		n, _ := c.Uint()
 		done = append(done, n)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -36,8 +37,8 @@ func withoutRejections(frames []byte) (out []byte) {
 			return append(out, frames...)
 		}
 
-		if reply, ok := protocol.ParseReply(frame[protocol.LengthSize:]); ok && isRejection(reply.Status) {
-			out = protocol.AppendReplyError(out, reply.Ref, InDoubt.Code, InDoubt.Text, envelope.RetryMS(InDoubt))
+		if reply, ok := wire.ParseReply(frame[wire.LengthSize:]); ok && isRejection(reply.Status) {
+			out = wire.AppendReplyError(out, reply.Ref, InDoubt.Code, InDoubt.Text, envelope.RetryMS(InDoubt))
 		} else {
 			out = append(out, frame...)
 		}

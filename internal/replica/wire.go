@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/store"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // This file defines the messages between an owner and its followers. Each is the payload of an envelope that names the partition. Updates
@@ -52,15 +52,15 @@ type update struct {
 func (u *update) appendEncoded(b []byte) []byte {
 	for _, n := range [...]uint64{u.stream.OwnerTerm, u.stream.Number, u.number, uint64(u.action), u.version.Term, u.version.Count,
 		uint64(max(u.idle.Milliseconds(), 0)), u.position, u.stored.Term, u.stored.Count} {
-		b = protocol.AppendUint(b, n)
+		b = wire.AppendUint(b, n)
 	}
-	b = protocol.AppendBool(protocol.AppendBool(protocol.AppendBool(b, u.isDurable), u.hasMore), u.isRestored)
-	return protocol.AppendBin(b, u.body)
+	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, u.isDurable), u.hasMore), u.isRestored)
+	return wire.AppendBin(b, u.body)
 }
 
 // parseUpdate decodes an update, whose key and body alias e.
 func parseUpdate(e *envelope.Envelope) (u update, ok bool) {
-	r := wireReader{Cursor: protocol.NewCursor(e.Payload)}
+	r := wireReader{Cursor: wire.NewCursor(e.Payload)}
 	u.key = e.Key
 	u.stream = streamID{r.readUint(), r.readUint()}
 	u.number = r.readUint()
@@ -89,13 +89,13 @@ type confirmation struct {
 
 func (c *confirmation) appendEncoded(b []byte) []byte {
 	for _, n := range [...]uint64{c.stream.OwnerTerm, c.stream.Number, c.number, c.memory, c.disk, c.term} {
-		b = protocol.AppendUint(b, n)
+		b = wire.AppendUint(b, n)
 	}
-	return protocol.AppendBool(b, c.isDiskFailing)
+	return wire.AppendBool(b, c.isDiskFailing)
 }
 
 func parseConfirmation(b []byte) (c confirmation, ok bool) {
-	r := wireReader{Cursor: protocol.NewCursor(b)}
+	r := wireReader{Cursor: wire.NewCursor(b)}
 	c = confirmation{
 		stream:        streamID{r.readUint(), r.readUint()},
 		number:        r.readUint(),
@@ -178,12 +178,12 @@ type restartRequest struct {
 }
 
 func appendEntry(b []byte, key string, v store.Version) []byte {
-	return protocol.AppendUint(protocol.AppendUint(protocol.AppendStr(b, key), v.Term), v.Count)
+	return wire.AppendUint(wire.AppendUint(wire.AppendStr(b, key), v.Term), v.Count)
 }
 
 func parseEntries(b []byte) (entries map[string]store.Version, ok bool) {
 	entries = make(map[string]store.Version, len(b)/32)
-	r := wireReader{Cursor: protocol.NewCursor(b)}
+	r := wireReader{Cursor: wire.NewCursor(b)}
 	for len(r.Rest()) > 0 && !r.isBad {
 		key := string(r.readBytes())
 		entries[key] = r.readVersion()
@@ -192,11 +192,11 @@ func parseEntries(b []byte) (entries map[string]store.Version, ok bool) {
 }
 
 func appendFileEntry(b []byte, e store.Entry) []byte {
-	return protocol.AppendBool(protocol.AppendBool(appendEntry(b, e.Key, e.Version), e.IsDeleted), e.IsDamaged)
+	return wire.AppendBool(wire.AppendBool(appendEntry(b, e.Key, e.Version), e.IsDeleted), e.IsDamaged)
 }
 
 func parseFileEntries(b []byte) (entries []store.Entry, ok bool) {
-	r := wireReader{Cursor: protocol.NewCursor(b)}
+	r := wireReader{Cursor: wire.NewCursor(b)}
 	for len(r.Rest()) > 0 && !r.isBad {
 		e := store.Entry{Key: string(r.readBytes()), Version: r.readVersion(), IsDeleted: r.readBool(), IsDamaged: r.readBool()}
 		entries = append(entries, e)
@@ -206,7 +206,7 @@ func parseFileEntries(b []byte) (entries []store.Entry, ok bool) {
 
 // wireReader is a Cursor that remembers whether anything was malformed.
 type wireReader struct {
-	protocol.Cursor
+	wire.Cursor
 	isBad bool
 }
 

@@ -12,8 +12,9 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // soleMemberHistoryBytes limits the history, in bytes, of a room whose only member is also in many other rooms. If that client misses more,
@@ -257,7 +258,7 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 	if isNewMember {
 		offset = r.members.byName[player].joinOffset
 	}
-	if p := part.WithOffset(entity.ToMsgpack(joinAnswer), offset); protocol.CheckPayload(p, len(r.topic)+len("state")) == nil {
+	if p := part.WithOffset(entity.ToMsgpack(joinAnswer), offset); wire.CheckPayload(p, len(r.topic)+len("state")) == nil {
 		return p
 	}
 	return joinAnswer

@@ -16,7 +16,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // third returns the third of the partitions that node n owns in these tests.
@@ -44,12 +44,12 @@ func collectOf(s sent) tally.Collect {
 func (r *rig) summed() int64 {
 	r.t.Helper()
 	for _, s := range r.of(envelope.Push) {
-		p, ok := protocol.ParsePush(s.Payload[min(len(s.Payload), 4):])
+		p, ok := wire.ParsePush(s.Payload[min(len(s.Payload), 4):])
 		if !ok || string(p.Event) != "sum" {
 			continue
 		}
 		f := part.Payload(p.Payload).Fields()
-		c := protocol.NewCursor(f.List("slots")[0])
+		c := wire.NewCursor(f.List("slots")[0])
 		n, _ := c.Int()
 		return n
 	}

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Tick counts, and announces the 30th tick in the stream.
@@ -24,7 +24,7 @@ func TestTick_ReplicatedBeforeVisible(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		want := func(copied int64, why string) {
 			t.Helper()
-			cur := protocol.NewCursor(r.Copy()[state.RoomPartSection])
+			cur := wire.NewCursor(r.Copy()[state.RoomPartSection])
 			if n, _ := cur.Int(); n != copied {
 				t.Errorf("%s: the copy is at %d, want %d", why, n, copied)
 			}

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -202,7 +203,7 @@ func (r *Entity) cleanUpLeftMember(m *member) {
 }
 
 func (r *Entity) broadcast(w *shard.Worker, event string, payload part.Payload, class part.Class) {
-	frame := protocol.AppendPush(nil, r.topic, r.stream.Offset()+1, event, entity.ToMsgpack(payload))
+	frame := wire.AppendPush(nil, r.topic, r.stream.Offset()+1, event, entity.ToMsgpack(payload))
 	r.stream.Push(&r.local.Change, frame)
 	r.deps.Metrics.Broadcasts.Inc()
 	push := r.relayMessageBuilderAfterFlush().Push(r.stream.Offset(), frame)

@@ -5,8 +5,8 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 )
 
 // A member whose connection is broken when the room closes cannot resume its stream. The room does not know who that is, because a dead
@@ -58,10 +58,10 @@ func (f *finalPushWriter) state(w *shard.Worker, m *member) []byte {
 
 	var view part.Payload
 	ok := r.RunReadOnly(w, r.game, part.OnView, func(c *part.Context) { view = r.game.Room.View(c, m.name) })
-	if !ok || len(view) > finalViewBytes || protocol.CheckPayload(view, 0) != nil {
+	if !ok || len(view) > finalViewBytes || wire.CheckPayload(view, 0) != nil {
 		return nil
 	}
-	return protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state", view)
+	return wire.AppendPush(nil, r.topic, r.stream.Offset(), "state", view)
 }
 
 func (f *finalPushWriter) synchronizedView(w *shard.Worker, m *member) (frames []byte) {
@@ -74,7 +74,7 @@ func (f *finalPushWriter) synchronizedView(w *shard.Worker, m *member) (frames [
 
 	chunks, _ := r.local.differ.Diff(nil, &delta.View{Bytes: view, Version: delta.VersionOf(view)}) // sendDueViews has reported an error
 	for _, chunk := range chunks {
-		frames = protocol.AppendPush(frames, r.topic, 0, delta.Event, chunk)
+		frames = wire.AppendPush(frames, r.topic, 0, delta.Event, chunk)
 	}
 	return frames
 }

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // A push to a group or to one member names its receivers, and relays know nothing of groups. If they did, one lost message about a change
@@ -139,7 +139,7 @@ func (r *Entity) markAllGotTargetedPush(except string) {
 // sendPushOutsideStream sends an unnumbered push, which is never replayed, to one member, a group or all members.
 func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 	from := len(r.local.frames)
-	r.local.frames = protocol.AppendPush(r.local.frames, r.topic, 0, f.Event, entity.ToMsgpack(f.Payload))
+	r.local.frames = wire.AppendPush(r.local.frames, r.topic, 0, f.Event, entity.ToMsgpack(f.Payload))
 	e := r.relayMessageBuilderAfterFlush().Announce(r.local.frames[from:], f.Name)
 	e.SetClass(f.Class, f.Key)
 

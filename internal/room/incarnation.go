@@ -5,7 +5,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // incarnation tracks the number that identifies one lifetime of a room. The entity may outlive several such lifetimes of its topic.
@@ -29,12 +29,12 @@ func (i *incarnation) end(c *state.Change) {
 
 func (i *incarnation) record(c *state.Change) {
 	if i.current > part.LegacyIncarnation {
-		c.Put(state.RoomIncarnationSection, protocol.AppendUint(nil, uint64(i.current)))
+		c.Put(state.RoomIncarnationSection, wire.AppendUint(nil, uint64(i.current)))
 	}
 }
 
 func (i *incarnation) load(sections state.Sections) {
-	cursor := protocol.NewCursor(sections[state.RoomIncarnationSection])
+	cursor := wire.NewCursor(sections[state.RoomIncarnationSection])
 	stored, isStored := cursor.Uint()
 	i.current = part.Incarnation(stored)
 	hasTimers := len(sections[state.TimersSection]) > 0 || hasStoredCountdowns(sections[state.ClockSection])

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -87,8 +88,8 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 		envelope.Open(e, func(page *stream.RollCall) { r.rollCall.handleUnsent(e.Node, page) })
 	case envelope.Attach:
 		replayed := uint64(0)
-		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
-			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
+		for b := e.Payload; len(b) >= wire.LengthSize; replayed++ {
+			b = b[min(len(b), wire.LengthSize+int(binary.BigEndian.Uint32(b))):]
 		}
 		r.ensureRelayRetries().add(relayRetry{name: e.Member(), conn: e.Conn, fromOffset: e.Offset - min(e.Offset, replayed)})
 	case envelope.Detach:
@@ -166,8 +167,8 @@ func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 
 		frames, missed := r.stream.Since(retry.fromOffset)
 		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
-			goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + r.topic + " were lost in transit"}
-			r.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
+			goaway := wire.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + r.topic + " were lost in transit"}
+			r.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, wire.AppendGoaway(nil, goaway))))
 			continue
 		}
 		r.attachSocketToStream(retry.name, append([][]byte{}, r.rewritePushesForReplay(w, frames, retry.fromOffset)...), 0)

@@ -4,7 +4,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // rewritePushesForReplay lets the game rewrite pushes that are replayed. frames are those after afterOffset. Example: a quiz replays an old
@@ -21,17 +21,17 @@ func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterO
 	out := make([][]byte, 0, len(frames))
 	if r.Run(w, r.game, part.Handler{Kind: part.OnReplay}, func(c *part.Context) {
 		for i, f := range frames {
-			p, ok := protocol.ParsePush(f[protocol.LengthSize:])
+			p, ok := wire.ParsePush(f[wire.LengthSize:])
 			if !ok {
 				out = append(out, f)
 				continue
 			}
 			offset := afterOffset + uint64(i) + 1
 			payload := r.game.Room.Replay(c, offset, string(p.Event), part.Payload(p.Payload))
-			if protocol.CheckPayload(payload, len(r.topic)+len(p.Event)) != nil {
+			if wire.CheckPayload(payload, len(r.topic)+len(p.Event)) != nil {
 				payload = p.Payload
 			}
-			out = append(out, protocol.AppendPush(nil, r.topic, offset, string(p.Event), entity.ToMsgpack(payload)))
+			out = append(out, wire.AppendPush(nil, r.topic, offset, string(p.Event), entity.ToMsgpack(payload)))
 		}
 	}) != nil {
 		return frames

@@ -21,6 +21,7 @@ import (
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -173,7 +174,7 @@ func offsets(t *testing.T, frames []byte) (out []uint64) {
 	t.Helper()
 	for len(frames) > 0 {
 		n := 4 + int(binary.BigEndian.Uint32(frames))
-		p, ok := protocol.ParsePush(frames[4:n])
+		p, ok := wire.ParsePush(frames[4:n])
 		if !ok {
 			t.Fatal("the frame is not PUSH")
 		}
@@ -340,12 +341,12 @@ func (r *club) Collected(c *part.Context, _ part.TallyRequest, t part.Tally, mis
 }
 
 func (r *club) Snapshot(dst []byte) []byte {
-	dst = protocol.AppendUint(protocol.AppendInt(dst, r.n), r.owes.Ref)
-	return protocol.AppendStr(protocol.AppendStr(dst, r.owes.Key), r.owes.Session)
+	dst = wire.AppendUint(wire.AppendInt(dst, r.n), r.owes.Ref)
+	return wire.AppendStr(wire.AppendStr(dst, r.owes.Key), r.owes.Session)
 }
 
 func (r *club) Restore(b []byte) error {
-	cur := protocol.NewCursor(b)
+	cur := wire.NewCursor(b)
 	r.n, _ = cur.Int()
 	ref, _ := cur.Int()
 	key, _ := cur.Text()

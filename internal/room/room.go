@@ -27,8 +27,8 @@ import (
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // Deps is shared by all rooms of a node. It is immutable.

@@ -16,12 +16,13 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 func members(f part.Fields) (names []string) {
 	for _, p := range f.List("members") {
-		c := protocol.NewCursor(p)
+		c := wire.NewCursor(p)
 		b, _ := c.Text()
 		names = append(names, string(b))
 	}
@@ -110,7 +111,7 @@ func TestRoom_NotifiedOfMemberSockets(t *testing.T) {
 				if len(s.Payload) == 0 { // this Push has only the stream's position
 					continue
 				}
-				p, _ := protocol.ParsePush(s.Payload[4:])
+				p, _ := wire.ParsePush(s.Payload[4:])
 				f := part.Payload(p.Payload).Fields()
 				out = append(out, string(p.Event)+" "+f.Text("player"))
 			}
@@ -236,7 +237,7 @@ func TestSession_End(t *testing.T) {
 		if got := kinds(all); got != "[detach→far push→far reply→player/ann]" {
 			t.Fatalf("messages = %s, want detach, push, reply", got)
 		}
-		if p, _ := protocol.ParsePush(all[1].Payload[4:]); string(p.Event) != "left" {
+		if p, _ := wire.ParsePush(all[1].Payload[4:]); string(p.Event) != "left" {
 			t.Fatalf("announced event = %s, want left", p.Event)
 		}
 

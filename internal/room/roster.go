@@ -12,7 +12,7 @@ import (
 	"gamed/internal/room/smallmap"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
-	"gamed/protocol/delta"
+	"gamed/internal/wire/delta"
 )
 
 // member is one player in a room.

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -125,7 +126,7 @@ func (s *standingPublisher) attachToJoinReply(w *shard.Worker, join *envelope.En
 
 func (s *standingPublisher) load(sections state.Sections) {
 	if s.isEnabled() {
-		c := protocol.NewCursor(sections[state.LastStandingSection])
+		c := wire.NewCursor(sections[state.LastStandingSection])
 		s.number, _ = c.Uint()
 	}
 	for name := range sched.Range(sections) {

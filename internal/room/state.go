@@ -7,7 +7,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // dirtyFlags records which sections a message changed, except those that are written immediately.
@@ -52,14 +52,14 @@ const nodeSlotReuseThreshold = 32
 
 func (r *roster) appendEncodedNodes(b []byte) []byte {
 	for _, n := range r.nodes {
-		b = protocol.AppendUint(protocol.AppendStr(b, n.Name), n.Boot)
+		b = wire.AppendUint(wire.AppendStr(b, n.Name), n.Boot)
 	}
 	return b
 }
 
 // parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry.
 func parseNodes(b []byte) (nodes []envelope.NodeID) {
-	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(b); len(c.Rest()) > 0; {
 		name, ok1 := c.Text()
 		boot, ok2 := c.Uint()
 		if !ok1 || !ok2 {
@@ -74,21 +74,21 @@ func parseNodes(b []byte) (nodes []envelope.NodeID) {
 // accepts. The member's node is encoded as its index in nodes or, if it is not there, in full.
 func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	if raw, err := hex.DecodeString(m.session); err == nil && len(raw) == 16 {
-		b = protocol.AppendBin(b, raw)
+		b = wire.AppendBin(b, raw)
 	} else {
-		b = protocol.AppendStr(b, m.session)
+		b = wire.AppendStr(b, m.session)
 	}
 
 	if i := slices.Index(nodes, m.node); i >= 0 {
-		b = protocol.AppendUint(b, uint64(i))
+		b = wire.AppendUint(b, uint64(i))
 	} else {
-		b = protocol.AppendUint(protocol.AppendStr(b, m.node.Name), m.node.Boot)
+		b = wire.AppendUint(wire.AppendStr(b, m.node.Name), m.node.Boot)
 	}
 
-	b = protocol.AppendUint(b, m.conn)
-	b = protocol.AppendUint(b, m.joinOffset)
-	b = protocol.AppendUint(b, m.seq)
-	b = protocol.AppendUint(b, m.joinRef)
+	b = wire.AppendUint(b, m.conn)
+	b = wire.AppendUint(b, m.joinOffset)
+	b = wire.AppendUint(b, m.seq)
+	b = wire.AppendUint(b, m.joinRef)
 	var flags uint64
 	if m.isAway {
 		flags |= memberAway
@@ -100,13 +100,13 @@ func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 		flags |= memberGotTargetedPush
 	}
 	if m.attachOffset != m.joinOffset || flags != 0 {
-		b = protocol.AppendUint(b, m.attachOffset)
+		b = wire.AppendUint(b, m.attachOffset)
 	}
 	if flags != 0 {
-		b = protocol.AppendUint(b, flags)
+		b = wire.AppendUint(b, flags)
 	}
 	if m.group != "" {
-		b = protocol.AppendStr(b, m.group)
+		b = wire.AppendStr(b, m.group)
 	}
 	return b
 }
@@ -119,7 +119,7 @@ const (
 )
 
 func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool) {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	good := true
 	text := func() []byte {
 		v, ok := c.Text()
@@ -178,7 +178,7 @@ func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	}
 
 	if d&dirtyStanding != 0 {
-		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.standing.number)
+		r.local.Scratch = wire.AppendUint(r.local.Scratch[:0], r.standing.number)
 		c.Put(state.LastStandingSection, r.local.Scratch)
 	}
 }
@@ -237,7 +237,7 @@ func IsActive(s state.Sections) bool {
 	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil &&
 		len(stored.Requests)+len(stored.RequestsV2) > 0
 	hasMemberships := s.HasPrefix(state.MemberPrefix) || s.HasPrefix(state.RemovalPrefix)
-	lastStanding := protocol.NewCursor(s[state.LastStandingSection])
+	lastStanding := wire.NewCursor(s[state.LastStandingSection])
 	standing, _ := lastStanding.Uint()
 	isFollowed := standing != 0 && len(s[state.TimersSection]) > 0
 	return hasRounds || hasStoredCountdowns(s[state.ClockSection]) || hasMemberships || isFollowed

@@ -10,8 +10,9 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // A room with synchronized state remembers the view that it has sent to each member, and sends the delta after each change. None of that is
@@ -157,10 +158,10 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 // sendStatePush sends the push "state", with the same content as a reply to join, to a member who may have missed a targeted
 // push. After a resume it follows the replayed pushes.
 func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
-	if err := protocol.CheckPayload(state, len(r.topic)+len("state")); err != nil {
+	if err := wire.CheckPayload(state, len(r.topic)+len("state")); err != nil {
 		r.reportViewError(w, err)
 	} else if m.isAttached {
-		e := r.relayMessageBuilderAfterFlush().Announce(protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state",
+		e := r.relayMessageBuilderAfterFlush().Announce(wire.AppendPush(nil, r.topic, r.stream.Offset(), "state",
 			entity.ToMsgpack(state)), "")
 		e.SetReceivers(m.name)
 		e.Offset = r.stream.Offset() // it must not overtake the stream
@@ -252,7 +253,7 @@ func (r *Entity) sendNextViewChunks(now time.Time, t *viewTransfer) (isDone bool
 	t.members = slices.DeleteFunc(t.members, func(m *member) bool { return m.transfer != t || !m.isAttached })
 	to := splitIntoAudiences(t.members)
 	for sent := 0; len(t.chunks) > 0 && sent < transferStepBytes; t.chunks = t.chunks[1:] {
-		e := r.relayMessageBuilderAfterFlush().Announce(protocol.AppendPush(nil, r.topic, 0, delta.Event, t.chunks[0]), "")
+		e := r.relayMessageBuilderAfterFlush().Announce(wire.AppendPush(nil, r.topic, 0, delta.Event, t.chunks[0]), "")
 		sent += len(e.Payload)
 		for _, a := range to {
 			e.SetReceivers(a.names)

@@ -14,8 +14,9 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 type thing struct {
@@ -127,7 +128,7 @@ func TestView_SentInFullAfterLoss(t *testing.T) {
 			time.Sleep(time.Second)
 			var mirror delta.Mirror
 			for _, e := range r.of(envelope.Push) {
-				push, _ := protocol.ParsePush(e.Payload[protocol.LengthSize:])
+				push, _ := wire.ParsePush(e.Payload[wire.LengthSize:])
 				if _, err := mirror.Take(push.Payload); err != nil || e.Receivers() != "ann" {
 					t.Errorf("%s: receivers = %q, Take error = %v, want ann, nil", name, e.Receivers(), err)
 				}

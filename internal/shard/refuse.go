@@ -7,6 +7,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -35,7 +36,7 @@ func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNo
 		frames := RefuseFrames(nil, e.Payload, reason)
 		return envelope.NewOut(e.Conn, envelope.FlagRefused, frames), true, len(frames) > 0
 	case e.Kind == envelope.Hello:
-		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
+		f := wire.AppendGoaway(nil, wire.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
 		return envelope.NewOut(e.Conn, envelope.FlagClose, f), true, true
 	case e.Kind == envelope.NodeCall:
 		return envelope.NewNodeReply(e.Ref, a), true, true
@@ -50,9 +51,9 @@ func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNo
 // RefuseFrames appends a REPLY frame for each call in frames, which rejects it.
 func RefuseFrames(dst, frames []byte, reason error) []byte {
 	a := refusalFor(reason)
-	for frame, rest := envelope.CutFrame(frames); len(frame) > protocol.LengthSize; frame, rest = envelope.CutFrame(rest) {
-		if c, ok := protocol.ParseCall(frame[protocol.LengthSize:]); ok && c.Ref != 0 {
-			dst = protocol.AppendReplyError(dst, c.Ref, a.Code, a.Text, envelope.RetryMS(a))
+	for frame, rest := envelope.CutFrame(frames); len(frame) > wire.LengthSize; frame, rest = envelope.CutFrame(rest) {
+		if c, ok := wire.ParseCall(frame[wire.LengthSize:]); ok && c.Ref != 0 {
+			dst = wire.AppendReplyError(dst, c.Ref, a.Code, a.Text, envelope.RetryMS(a))
 		}
 	}
 	return dst
@@ -61,7 +62,7 @@ func RefuseFrames(dst, frames []byte, reason error) []byte {
 // Refusals returns the REPLY frames among the frames of a read. The gateway puts them there for calls that it rejected itself.
 func Refusals(frames []byte) (replies []byte) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		if kind, _ := protocol.FrameKind(frame[protocol.LengthSize:]); kind == protocol.KindReply {
+		if kind, _ := wire.FrameKind(frame[wire.LengthSize:]); kind == wire.KindReply {
 			replies = append(replies, frame...)
 		}
 	}

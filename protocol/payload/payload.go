@@ -12,7 +12,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"gamed/internal/part/codec"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Payload is an encoded value: msgpack, or JSON as it came from a client. Use it as a handler's argument or as a field for a value that the
@@ -23,22 +23,36 @@ type Payload []byte
 // value cannot be sent to clients, such as a channel.
 func Encode(v any) Payload { return codec.Encode(v, codec.Message) }
 
+// FromJSON converts one JSON value. A number without a fraction and an exponent becomes an integer. FromJSON fails if the text is
+// malformed, or exceeds the limits of [Payload.Check].
+func FromJSON(text []byte) (Payload, error) { return wire.AppendFromJSON(nil, text) }
+
+// Check returns an error unless p is one well-formed value within [protocol.MaxValues] and [protocol.MaxDepth]. Use it for a value that
+// clients must be able to send, such as a document that grows with each edit. Compare its length with [protocol.MaxFrameIn] too.
+func (p Payload) Check() error {
+	b, err := wire.Normalize(p)
+	if err != nil {
+		return err
+	}
+	return wire.Check(b)
+}
+
 // Clone returns a copy. Use it to retain a payload after the handler has returned.
 func (p Payload) Clone() Payload { return append(Payload(nil), p...) }
 
 // Decode reads the payload into the value that v points to. The keys of a map are the names of a struct's fields in snake case, as package
 // game describes. A field without a key keeps its value. Decode fails if the payload is malformed, or a value has the wrong type.
 func (p Payload) Decode(v any) error {
-	b, err := protocol.Normalize(p)
+	b, err := wire.Normalize(p)
 	if err != nil {
 		return fmt.Errorf("payload: %w", err)
 	}
 	if len(b) == 0 {
-		b = protocol.AppendNil(nil)
+		b = wire.AppendNil(nil)
 	}
 
-	malformed := protocol.Check(b)
-	if malformed != nil && !errors.Is(malformed, protocol.ErrValues) { // a synchronized state may have more values than a frame
+	malformed := wire.Check(b)
+	if malformed != nil && !errors.Is(malformed, wire.ErrValues) { // a synchronized state may have more values than a frame
 		return fmt.Errorf("payload: %w", malformed)
 	}
 
@@ -61,7 +75,7 @@ func (p Payload) Decode(v any) error {
 // Fields reads the payload as a map, key by key. An empty or nil payload counts as an empty map. If a key is duplicated, the last value
 // wins. If the payload is not a map, [Fields.Err] reports it.
 func (p Payload) Fields() Fields {
-	b, err := protocol.Normalize(p)
+	b, err := wire.Normalize(p)
 	if err != nil {
 		return Fields{err: fmt.Errorf("payload: %w", err)}
 	}
@@ -69,7 +83,7 @@ func (p Payload) Fields() Fields {
 		return Fields{}
 	}
 
-	cur := protocol.NewCursor(b)
+	cur := wire.NewCursor(b)
 	if _, ok := cur.Map(); !ok {
 		return Fields{err: errors.New("payload: want a map")}
 	}
@@ -79,14 +93,14 @@ func (p Payload) Fields() Fields {
 // With returns a copy of a map with one more key. It returns p itself if p has the key already, or is not a map. Both p and value must be
 // msgpack, as produced by [Encode].
 func (p Payload) With(key string, value Payload) Payload {
-	cur := protocol.NewCursor(p)
+	cur := wire.NewCursor(p)
 	n, isMap := cur.Map()
 	if fields := (Fields{encoded: p}); !isMap && len(p) > 0 || fields.Has(key) {
 		return p
 	}
-	b := protocol.AppendMap(make([]byte, 0, len(p)+20), n+1)
+	b := wire.AppendMap(make([]byte, 0, len(p)+20), n+1)
 	b = append(b, cur.Rest()...)
-	return append(protocol.AppendStr(b, key), value...)
+	return append(wire.AppendStr(b, key), value...)
 }
 
 // Fields reads the values of a map by key. A key that is missing or has the wrong type gives the zero value. Fields remembers the first
@@ -113,7 +127,7 @@ func (f *Fields) Has(key string) bool {
 
 // Raw returns a value as it is encoded, or nil if the key is missing, which is not an error. The result may share the payload's bytes.
 func (f *Fields) Raw(key string) (value Payload) {
-	cur := protocol.NewCursor(f.encoded)
+	cur := wire.NewCursor(f.encoded)
 	for n, _ := cur.Map(); n > 0; n-- {
 		k, isText := cur.Text()
 		if !isText {
@@ -128,11 +142,11 @@ func (f *Fields) Raw(key string) (value Payload) {
 
 // Int reads an integer. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
 func (f *Fields) Int(key string) int64 {
-	return readField(f, key, "a whole number", (*protocol.Cursor).Int)
+	return readField(f, key, "a whole number", (*wire.Cursor).Int)
 }
 
-func readField[T any](f *Fields, key, want string, next func(*protocol.Cursor) (T, bool)) T {
-	v, ok := next(new(protocol.NewCursor(f.Raw(key))))
+func readField[T any](f *Fields, key, want string, next func(*wire.Cursor) (T, bool)) T {
+	v, ok := next(new(wire.NewCursor(f.Raw(key))))
 	if !ok && f.err == nil {
 		f.err = fmt.Errorf("%s: want %s", key, want)
 	}
@@ -149,17 +163,17 @@ func (f *Fields) IntOr(key string, absent int64) int64 {
 
 // Text reads a string, or bytes as a string.
 func (f *Fields) Text(key string) string {
-	return string(readField(f, key, "text", (*protocol.Cursor).Text))
+	return string(readField(f, key, "text", (*wire.Cursor).Text))
 }
 
 // Bool reads true or false.
 func (f *Fields) Bool(key string) bool {
-	return readField(f, key, "true or false", (*protocol.Cursor).Bool)
+	return readField(f, key, "true or false", (*wire.Cursor).Bool)
 }
 
 // List returns the items of a list as they are encoded.
 func (f *Fields) List(key string) []Payload {
-	return readField(f, key, "a list", func(*protocol.Cursor) (list []Payload, ok bool) {
+	return readField(f, key, "a list", func(*wire.Cursor) (list []Payload, ok bool) {
 		err := f.Raw(key).Decode(&list)
 		return list, err == nil && f.Has(key)
 	})

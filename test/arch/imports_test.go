@@ -14,7 +14,7 @@ var layers = []struct {
 	dirs []string
 }{
 	{"leaves", []string{"internal/base", "internal/config", "internal/cluster/clock", "internal/part/codec", "protocol", "sdk",
-		"internal/testkit/port"}},
+		"internal/wire", "internal/testkit/port"}},
 	{"contracts", []string{"internal/part", "internal/envelope", "internal/auth", "internal/store/state", "game", "games", "client"}},
 	{"runtime", []string{"internal/shard", "internal/store", "internal/replica", "internal/entity"}},
 	{services, []string{"internal/listener", "internal/gateway", "internal/player", "internal/room", "internal/cluster", "internal/admin"}},
@@ -31,18 +31,19 @@ var only = map[string]struct {
 	allowed []string
 	why     string
 }{
-	"protocol":         {[]string{"protocol"}, "clients of other programs vendor it alone"},
-	"protocol/payload": {[]string{"protocol", "internal/part/codec"}, "clients link it"},
+	"protocol":         {nil, "it is only the vocabulary of games and clients"},
+	"internal/wire": {[]string{"protocol", "internal/wire"}, "clients link it"},
+	"protocol/payload": {[]string{"protocol", "internal/wire", "internal/part/codec"}, "clients link it"},
 	"internal/config":  {[]string{"internal/config", "internal/base/address"}, "it is a leaf, so that every command and test can have it"},
-	"game":             {[]string{"protocol", "internal/part"}, "the API for game authors must not expose the server"},
+	"game":             {[]string{"protocol", "internal/wire", "internal/part"}, "the API for game authors must not expose the server"},
 	"game/gametest":    {[]string{"game", "protocol", "internal"}, "it runs the real runtime, and knows no particular game"},
 	"games": {[]string{"game", "games", "protocol"},
 		"the built-in games are examples and must use nothing that an author does not have"},
-	"client": {[]string{"protocol", "internal/base"}, "a player's program must not link the server"},
+	"client": {[]string{"protocol", "internal/wire", "internal/base"}, "a player's program must not link the server"},
 	"examples": {[]string{"game", "protocol", "games", "client", "loadtest", "show", "."},
 		"they show what a module of its own can do, which cannot import internal packages"},
 	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/base"}, "authentication depends only on keys and tokens"},
-	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "internal/base", "protocol"},
+	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "internal/base", "internal/wire", "protocol"},
 		"it knows no games and no network"},
 	"internal/admin":     {[]string{"internal/config", "internal/base", "protocol"}, "it is HTTP only and declares the interface it needs"},
 	"internal/admin/ops": {[]string{"internal", "protocol"}, "it knows no particular game"},

@@ -13,7 +13,7 @@ import (
 var publicPackages = []string{
 	".", "show", "game", "game/gametest",
 	"games", "games/bank", "games/cards", "games/chat", "games/duel", "games/echo", "games/odds", "games/quizzes", "games/trivia",
-	"client", "sdk/js", "protocol", "protocol/delta", "protocol/payload",
+	"client", "sdk/js", "protocol", "protocol/payload",
 	"loadtest", "loadtest/loadcmd", "cmd/gamed", "loadtest/cmd/gamed-load",
 }
 
@@ -150,7 +150,7 @@ func (private) G(part.Game)
 
 // A program that only plays must not link the server, not even through another package.
 func TestClient_ImportsNothingOfTheServer(t *testing.T) {
-	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload", "internal/part/codec",
+	allowed := []string{"client", "protocol", "protocol/payload", "internal/wire", "internal/wire/delta", "internal/part/codec",
 		"internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient",
 		"internal/base/address"}
 

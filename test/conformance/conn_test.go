@@ -19,6 +19,7 @@ import (
 	"github.com/gobwas/ws"
 	"github.com/gobwas/ws/wsutil"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -144,7 +145,7 @@ func (c *conn) next() ([]byte, error) {
 	case '[':
 		return c.reader.ReadBytes('\n')
 	case 0:
-		var head [protocol.LengthSize]byte
+		var head [wire.LengthSize]byte
 		if _, err := io.ReadFull(c.reader, head[:]); err != nil {
 			return nil, err
 		}
@@ -162,10 +163,10 @@ func (c *conn) next() ([]byte, error) {
 }
 
 func fromMsgpack(body []byte) ([]byte, error) {
-	if err := protocol.CheckFrame(body); err != nil {
+	if err := wire.CheckFrame(body); err != nil {
 		return nil, err
 	}
-	return protocol.AppendJSON(nil, body)
+	return wire.AppendJSON(nil, body)
 }
 
 // automatic replies to frames that transcripts do not mention: PING, and calls of a lost session.
@@ -214,15 +215,15 @@ func (c *conn) encode(frame any) ([]byte, error) {
 		return append(text, '\n'), nil
 	}
 
-	body, err := protocol.AppendFromJSON(make([]byte, protocol.LengthSize), text)
+	body, err := wire.AppendFromJSON(make([]byte, wire.LengthSize), text)
 	if err != nil {
 		return nil, err
 	}
 	if c.dialect == 'G' {
-		return ws.CompileFrame(ws.NewBinaryFrame(body[protocol.LengthSize:]))
+		return ws.CompileFrame(ws.NewBinaryFrame(body[wire.LengthSize:]))
 	}
 
-	binary.BigEndian.PutUint32(body, uint32(len(body)-protocol.LengthSize))
+	binary.BigEndian.PutUint32(body, uint32(len(body)-wire.LengthSize))
 	return body, nil
 }
 

@@ -18,8 +18,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol/payload"
 )
 
@@ -86,7 +86,7 @@ func (c command) payload(i int) any {
 	if i >= len(c) {
 		return nil
 	}
-	b, err := protocol.AppendFromJSON(nil, c[i])
+	b, err := wire.AppendFromJSON(nil, c[i])
 	if err != nil {
 		var floats any // an integer beyond 64 bits
 		_ = json.Unmarshal(c[i], &floats)
@@ -101,7 +101,7 @@ func (d *goClients) report(what ...any) {
 
 	for i := range what {
 		if p, ok := what[i].(client.Payload); ok {
-			text, err := protocol.AppendJSON(nil, p)
+			text, err := wire.AppendJSON(nil, p)
 			if err != nil {
 				text = fmt.Appendf(nil, "%q", err)
 			}

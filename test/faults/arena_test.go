@@ -21,7 +21,7 @@ import (
 	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 const (
@@ -197,7 +197,7 @@ func BenchmarkArena(b *testing.B) {
 			for i := range s.players {
 				playArena(b, nodes, i, client.Options{OnPush: func(p client.Push) {
 					pushes.Add(1)
-					bytes.Add(int64(len(protocol.AppendPush(nil, p.Topic, p.Offset, p.Event, p.Payload))))
+					bytes.Add(int64(len(wire.AppendPush(nil, p.Topic, p.Offset, p.Event, p.Payload))))
 				}})
 			}
 

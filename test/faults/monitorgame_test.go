@@ -25,6 +25,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -86,7 +87,7 @@ func (l *lookout) Down(c *part.Context, d part.Down) {
 }
 
 // Snapshot implements part.Part.
-func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
+func (l *lookout) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, l.heard) }
 
 // Restore implements part.Part.
 func (l *lookout) Restore(b []byte) error {

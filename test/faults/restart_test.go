@@ -16,7 +16,7 @@ import (
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // TestRestart_OneNode kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
@@ -160,7 +160,7 @@ func TestPowerCut_AbandonedSessionsExpire(t *testing.T) {
 		call := func(c *client.Client, topic, event string) string {
 			answer, err := c.Call(t.Context(), topic, event, nil)
 			s.must(err)
-			text, err := protocol.AppendJSON(nil, answer)
+			text, err := wire.AppendJSON(nil, answer)
 			s.must(err)
 			return string(text)
 		}

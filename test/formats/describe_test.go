@@ -28,7 +28,7 @@ var (
 	// sharedConstants matches "package/file.go Name type". The values of a type that occurs in a format are shared too.
 	sharedConstants = regexp.MustCompile(strings.Join([]string{
 		`^(state/names|timing/timing|placement/placement|envelope/keys|protocol/codes|codec/merge)\.go `,
-		` (envelope\.(Kind|Flags)|part\.Class|replica\.action|mesh\.Lane|shard\.Role|outcome\.Phase|store\.Kind|protocol\.Kind)$`,
+		` (envelope\.(Kind|Flags)|part\.Class|replica\.action|mesh\.Lane|shard\.Role|outcome\.Phase|store\.Kind|(protocol|wire)\.Kind)$`,
 		` (Partitions|raftTickInterval|heartbeatTicks|electionTicks) `,
 		` (metaFormat|markerLength|schemaVersion|stateFormat|loginShift|sessionIDSize|recordBytes) `,
 		`^archive/backup\.go format `,

@@ -18,14 +18,14 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // describeExamples returns the encoded examples in the packages' own golden files. They pin the formats that are encoded by hand.
 func describeExamples(t *testing.T, dir string) schema {
 	s := schema{}
 	example := regexp.MustCompile(`(?m)^(.+?) (".*")$`)
-	for name, text := range readFiles(t, dir, `internal/.*/testdata/formats\.(golden|jsonl)|protocol/testdata/golden/.*`) {
+	for name, text := range readFiles(t, dir, `internal/.*/testdata/formats\.(golden|jsonl)|(protocol|internal/wire)/testdata/golden/.*`) {
 		owner := path.Base(path.Dir(path.Dir(name)))
 		switch path.Ext(name) {
 		case ".golden":
@@ -81,11 +81,11 @@ func extends(was, is any) bool {
 
 // decodeRecord decodes a sequence of msgpack values, which may follow a frame's length. It returns nil for anything else.
 func decodeRecord(b []byte) (values []any) {
-	if len(b) > protocol.LengthSize && int(binary.BigEndian.Uint32(b)) == len(b)-protocol.LengthSize {
-		b = b[protocol.LengthSize:]
+	if len(b) > wire.LengthSize && int(binary.BigEndian.Uint32(b)) == len(b)-wire.LengthSize {
+		b = b[wire.LengthSize:]
 	}
 	for count := range len(b) + 1 { // a record does not say how many values it has
-		if envelope.Unmarshal(append(protocol.AppendArray(nil, count), b...), &values) == nil {
+		if envelope.Unmarshal(append(wire.AppendArray(nil, count), b...), &values) == nil {
 			return values
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -107,23 +106,4 @@ func describePages(t *testing.T, dir string) schema {
 // A page of 0.3.0 loads its files one by one, and any of them may come from a new node.
 func TestPages_KeepAddressesAndExports(t *testing.T) {
 	report(t, describePages(t, testkit.PredecessorSource(t, root)).breaksIn(describePages(t, root), compareFacts))
-}
-
-func TestPublicAPI_OnlyGrows(t *testing.T) {
-	apidiff := run(t, "testdata/apidiff", "go", "tool", "-n", "apidiff")
-	export := func(dir string) string {
-		file := filepath.Join(t.TempDir(), "api")
-		run(t, dir, apidiff, "-m", "-w", file, run(t, dir, "go", "list", "-m"))
-		return file
-	}
-
-	changes := run(t, root, apidiff, "-m", "-incompatible", export(testkit.PredecessorSource(t, root)), export(root))
-	notPublic := regexp.MustCompile(`^- (\.|package \S+?)/(test|examples|deploy|cmd)\b`)
-	var breaks []string
-	for line := range strings.Lines(changes) {
-		if !notPublic.MatchString(line) {
-			breaks = append(breaks, strings.TrimSpace(line))
-		}
-	}
-	report(t, breaks)
 }

@@ -14,6 +14,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -28,49 +29,49 @@ type nuisance struct {
 
 // longHello returns the longest HELLO that is allowed, with as many topics as fit.
 func longHello(name string) []byte {
-	var seen []protocol.Seen
-	for len(protocol.AppendSeen(nil, seen)) < protocol.MaxFrameHello-100 {
-		seen = append(seen, protocol.Seen{Offset: 1})
+	var seen []wire.Seen
+	for len(wire.AppendSeen(nil, seen)) < protocol.MaxFrameHello-100 {
+		seen = append(seen, wire.Seen{Offset: 1})
 	}
-	return protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, HasName: true, Name: name, Session: "none", Seen: seen})
+	return wire.AppendHello(nil, wire.Hello{V: protocol.Version, HasName: true, Name: name, Session: "none", Seen: seen})
 }
 
 func echoOf(ref int, n int) []byte {
-	return protocol.AppendCall(nil, uint64(ref+1), "echo:", "e", protocol.AppendStr(nil, strings.Repeat("x", n)))
+	return wire.AppendCall(nil, uint64(ref+1), "echo:", "e", wire.AppendStr(nil, strings.Repeat("x", n)))
 }
 
 var nuisances = []nuisance{
 	{what: "calls and casts", turn: func(i int) []byte {
 		var b []byte
 		for k := range 100 {
-			b = protocol.AppendCall(append(b, echoOf(100*i+k, 10)...), 0, "echo:", "cast", nil)
+			b = wire.AppendCall(append(b, echoOf(100*i+k, 10)...), 0, "echo:", "cast", nil)
 		}
 		return b
 	}},
 	{what: "long calls", turn: func(i int) []byte { return echoOf(i, 60_000) }},
 	{what: "long calls, nothing read", deaf: true, turn: func(i int) []byte { return echoOf(i, 60_000) }},
-	{what: "pings", turn: func(int) []byte { return bytes.Repeat(protocol.AppendPing(nil, nil), 200) }},
-	{what: "answers to no ping", turn: func(int) []byte { return bytes.Repeat(protocol.AppendPong(nil, nil), 150_000) }},
+	{what: "pings", turn: func(int) []byte { return bytes.Repeat(wire.AppendPing(nil, nil), 200) }},
+	{what: "answers to no ping", turn: func(int) []byte { return bytes.Repeat(wire.AppendPong(nil, nil), 150_000) }},
 	{what: "empty lines", hello: func(name string) []byte { return helloOf(1, name) },
 		turn: func(int) []byte { return bytes.Repeat([]byte{'\n'}, 1_000_000) }},
 	{what: "many rooms", turn: func(i int) []byte {
 		if i%2 > 0 {
 			return nil
 		}
-		return protocol.AppendCall(nil, uint64(i+1), fmt.Sprintf("chat:room-%d", i/2), "join", nil)
+		return wire.AppendCall(nil, uint64(i+1), fmt.Sprintf("chat:room-%d", i/2), "join", nil)
 	}},
 	{what: "talk in empty rooms", turn: func(i int) []byte {
 		topic := fmt.Sprintf("chat:talk-%d", i/64)
 		switch i % 64 {
 		case 0:
-			return protocol.AppendCall(nil, uint64(i+1), topic, "join", nil)
+			return wire.AppendCall(nil, uint64(i+1), topic, "join", nil)
 		case 63:
-			return protocol.AppendCall(nil, uint64(i+1), topic, "leave", nil)
+			return wire.AppendCall(nil, uint64(i+1), topic, "leave", nil)
 		}
 		if i%2 > 0 {
 			return nil
 		}
-		return protocol.AppendCall(nil, uint64(i+1), topic, "say", part.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
+		return wire.AppendCall(nil, uint64(i+1), topic, "say", part.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
 	}},
 	{what: "long HELLOs", hello: longHello, again: true, turn: func(int) []byte { return nil }},
 	{what: "garbage", again: true, turn: func(i int) []byte { return bytes.Repeat([]byte{byte(i), 0xdd, 0xff, 0xff}, 10_000) }},

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -35,8 +36,8 @@ func bombs() map[string][]byte {
 		"60,000 maps deep":         bytes.Repeat([]byte{0x81}, 60_000),
 		"30,000 deep and closed":   append(bytes.Repeat([]byte{0x91}, 30_000), 0xc0),
 		"arrays with long heads":   bytes.Repeat([]byte{0xdd, 0, 0, 0, 1}, 10_000),
-		"20,000 values":            append(protocol.AppendArray(nil, 20_000), bytes.Repeat([]byte{0xc0}, 20_000)...),
-		"60,000 empty arrays":      append(protocol.AppendArray(nil, 60_000), bytes.Repeat([]byte{0x90}, 60_000)...),
+		"20,000 values":            append(wire.AppendArray(nil, 20_000), bytes.Repeat([]byte{0xc0}, 20_000)...),
+		"60,000 empty arrays":      append(wire.AppendArray(nil, 60_000), bytes.Repeat([]byte{0x90}, 60_000)...),
 		"the unused byte":          {0xc1},
 		"two values":               {0xc0, 0xc0},
 	}
@@ -88,12 +89,12 @@ func TestBombs(t *testing.T) {
 
 				if logged && place == "payload" { // the frame is well-formed: only this call fails, or the connection does
 					if b, err := p.frame(); err == nil {
-						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid {
+						if r, ok := wire.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid {
 							worst = max(worst, time.Since(began))
 							_ = p.Close()
 							continue
 						}
-						if g, ok := protocol.ParseGoaway(b); !ok || g.Code != protocol.CodeBadFrame {
+						if g, ok := wire.ParseGoaway(b); !ok || g.Code != protocol.CodeBadFrame {
 							t.Errorf("%s as payload: frame = % x, want a reply invalid or GOAWAY bad_frame", name, b[:min(len(b), 50)])
 						}
 						_ = p.Close()
@@ -137,13 +138,13 @@ var events = map[string][]string{
 func nasty() map[string]part.Payload {
 	deep := append(bytes.Repeat([]byte{0x91}, 14), 0xc0)
 	deepMap := append(bytes.Repeat([]byte{0x81, 0xa1, 'a'}, 14), 0xc0)
-	list := append(protocol.AppendArray(nil, 4000), bytes.Repeat([]byte{0xc0}, 4000)...)
-	pairs := protocol.AppendMap(nil, 2000)
+	list := append(wire.AppendArray(nil, 4000), bytes.Repeat([]byte{0xc0}, 4000)...)
+	pairs := wire.AppendMap(nil, 2000)
 	for i := range 2000 {
-		pairs = protocol.AppendNil(protocol.AppendInt(pairs, int64(i)))
+		pairs = wire.AppendNil(wire.AppendInt(pairs, int64(i)))
 	}
 
-	long := protocol.AppendStr(nil, strings.Repeat("\xff", 60_000))
+	long := wire.AppendStr(nil, strings.Repeat("\xff", 60_000))
 	m := map[string]part.Payload{
 		"nil": {0xc0}, "a number": {7}, "an array": {0x90}, "deep": deep, "deep maps": deepMap, "4,000 nils": list,
 		"2,000 numbered pairs": pairs, "long text": long, "a map with an array for a key": {0x81, 0x90, 0xc0},
@@ -151,20 +152,20 @@ func nasty() map[string]part.Payload {
 	}
 
 	values := map[string][]byte{
-		"2^64-1": protocol.AppendUint(nil, math.MaxUint64), "-2^63": protocol.AppendInt(nil, math.MinInt64),
-		"2^63-1": protocol.AppendInt(nil, math.MaxInt64),
-		"2^53+1": protocol.AppendInt(nil, 1<<53+1), "NaN": protocol.AppendFloat(nil, math.NaN()),
-		"Inf":   protocol.AppendFloat(nil, math.Inf(1)),
-		"1e300": protocol.AppendFloat(nil, 1e300), "text": long, "bytes": protocol.AppendBin(nil, bytes.Repeat([]byte{0}, 50_000)),
+		"2^64-1": wire.AppendUint(nil, math.MaxUint64), "-2^63": wire.AppendInt(nil, math.MinInt64),
+		"2^63-1": wire.AppendInt(nil, math.MaxInt64),
+		"2^53+1": wire.AppendInt(nil, 1<<53+1), "NaN": wire.AppendFloat(nil, math.NaN()),
+		"Inf":   wire.AppendFloat(nil, math.Inf(1)),
+		"1e300": wire.AppendFloat(nil, 1e300), "text": long, "bytes": wire.AppendBin(nil, bytes.Repeat([]byte{0}, 50_000)),
 		"deep": deep[2:],
-		"list": list[:3+3000], "true": {0xc3}, "zero": {0}, "300": protocol.AppendInt(nil, 300),
+		"list": list[:3+3000], "true": {0xc3}, "zero": {0}, "300": wire.AppendInt(nil, 300),
 	}
 
-	values["list"] = append(protocol.AppendArray(nil, 3000), bytes.Repeat([]byte{0x80}, 3000)...)
+	values["list"] = append(wire.AppendArray(nil, 3000), bytes.Repeat([]byte{0x80}, 3000)...)
 	for name, v := range values {
-		all := protocol.AppendMap(nil, 9)
+		all := wire.AppendMap(nil, 9)
 		for _, key := range []string{"amount", "id", "to", "text", "q", "choice", "questions", "prize", "pause"} {
-			all = append(protocol.AppendStr(all, key), v...)
+			all = append(wire.AppendStr(all, key), v...)
 			if len(all) > 55_000 {
 				break
 			}
@@ -183,8 +184,8 @@ func nasty() map[string]part.Payload {
 			question = part.NewMap().Raw("text", v).Raw("choices", []byte{0x90}).Int("answer", 0).Payload()
 		}
 
-		if protocol.Check(question) == nil {
-			show := append(protocol.AppendArray(nil, 1), question...)
+		if wire.Check(question) == nil {
+			show := append(wire.AppendArray(nil, 1), question...)
 			m["a show of "+name] = part.NewMap().Raw("questions", show).Raw("prize", v).Raw("pause", v).Payload()
 			m["a show that lasts "+name] = part.NewMap().Raw("questions", show).Int("prize", 1).Payload()
 		}
@@ -192,9 +193,9 @@ func nasty() map[string]part.Payload {
 
 	good := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
 		Int("answer", 0).Raw("seconds", part.PayloadOf(0.5)).Payload()
-	m["a good show"] = part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), good...)).Int("prize", 1).Payload()
+	m["a good show"] = part.NewMap().Raw("questions", append(wire.AppendArray(nil, 1), good...)).Int("prize", 1).Payload()
 	for name, p := range m {
-		if protocol.Check(p) != nil || len(p) > 65_000 {
+		if wire.Check(p) != nil || len(p) > 65_000 {
 			delete(m, name)
 		}
 	}

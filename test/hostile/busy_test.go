@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -27,11 +28,11 @@ func TestResume_ReplaysBusyRooms(t *testing.T) {
 
 	ann, wel := mustLogin(t, n.Players, "ann", "")
 	bob, _ := mustLogin(t, n.Players, "bob", "")
-	hello := protocol.Hello{V: protocol.Version, HasName: true, Name: "ann", Session: wel.Session}
+	hello := wire.Hello{V: protocol.Version, HasName: true, Name: "ann", Session: wel.Session}
 	for i := range rooms {
 		call(ann, i+1, topic(i), "join", nil)
 		call(bob, i+1, topic(i), "join", nil)
-		hello.Seen = append(hello.Seen, protocol.Seen{Topic: topic(i)})
+		hello.Seen = append(hello.Seen, wire.Seen{Topic: topic(i)})
 	}
 
 	_ = ann.Close()
@@ -42,16 +43,16 @@ func TestResume_ReplaysBusyRooms(t *testing.T) {
 	}
 
 	back := dial(t, n.Players)
-	if _, err := back.Write(protocol.AppendHello(nil, hello)); err != nil {
+	if _, err := back.Write(wire.AppendHello(nil, hello)); err != nil {
 		t.Fatal(err)
 	}
 
-	b, err := back.next(protocol.KindWelcome)
+	b, err := back.next(wire.KindWelcome)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	w, _ := protocol.ParseWelcome(b)
+	w, _ := wire.ParseWelcome(b)
 	for _, m := range w.Missed {
 		if m.Missed {
 			t.Errorf("WELCOME: Missed = true for %q, want false", m.Topic)
@@ -60,11 +61,11 @@ func TestResume_ReplaysBusyRooms(t *testing.T) {
 
 	got := map[string]uint64{}
 	for range rooms * words {
-		b, err := back.next(protocol.KindPush)
+		b, err := back.next(wire.KindPush)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, _ := protocol.ParsePush(b)
+		p, _ := wire.ParsePush(b)
 		got[string(p.Topic)]++
 		if got[string(p.Topic)] != p.Offset {
 			t.Fatalf("%s: push offset = %d, want %d", p.Topic, p.Offset, got[string(p.Topic)])

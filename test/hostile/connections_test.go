@@ -13,6 +13,7 @@ import (
 
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -127,7 +128,7 @@ func TestFileLimit(t *testing.T) {
 	began := time.Now()
 	_ = last.SetReadDeadline(time.Now().Add(patience))
 
-	b, err := last.next(protocol.KindWelcome)
+	b, err := last.next(wire.KindWelcome)
 	if err != nil {
 		t.Errorf("no WELCOME: % x %v", b, err)
 	}

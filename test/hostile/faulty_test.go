@@ -12,7 +12,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/cli/catalog"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // faultyVariable is an environment variable. With it this test binary runs as gamed, with two more games: one whose handlers panic and
@@ -71,7 +71,7 @@ func blockHere(d time.Duration) { time.Sleep(d) }
 func (f *faulty) Timer(*part.Context, string) { panic("alarm") }
 
 // Snapshot implements part.Part.
-func (f *faulty) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, f.n) }
+func (f *faulty) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, f.n) }
 
 // Restore implements part.Part.
 func (f *faulty) Restore(b []byte) error {

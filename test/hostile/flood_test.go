@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,7 +22,7 @@ type flooder struct {
 	limited int
 	first   time.Time // when the first call was rejected
 	ended   time.Time
-	goaway  *protocol.Goaway
+	goaway  *wire.Goaway
 	err     error
 }
 
@@ -34,9 +35,9 @@ func flood(t *testing.T, n *node, name string) *flooder {
 		var b []byte
 		for range 20 {
 			ref++
-			b = protocol.AppendCall(b, ref, "echo:", "e", nil)
-			b = protocol.AppendCall(b, 0, "echo:", "cast", nil)
-			b = protocol.AppendPing(b, nil)
+			b = wire.AppendCall(b, ref, "echo:", "e", nil)
+			b = wire.AppendCall(b, 0, "echo:", "cast", nil)
+			b = wire.AppendPing(b, nil)
 		}
 		_, err := p.Write(b)
 		return err == nil
@@ -60,13 +61,13 @@ func (f *flooder) read(p *peer) {
 			return
 		}
 
-		if g, ok := protocol.ParseGoaway(b); ok {
+		if g, ok := wire.ParseGoaway(b); ok {
 			f.goaway = &g
 			continue
 		}
 
-		r, ok := protocol.ParseReply(b)
-		switch fail, _ := protocol.ParseFailure(r.Payload); {
+		r, ok := wire.ParseReply(b)
+		switch fail, _ := wire.ParseFailure(r.Payload); {
 		case !ok: // PONG
 		case r.Status == protocol.CodeOK:
 			f.ok++

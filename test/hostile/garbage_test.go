@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -65,14 +66,14 @@ func (g *garbage) pick(list ...string) string { return list[g.IntN(len(list))] }
 func (g *garbage) frame() []byte {
 	switch g.IntN(5) {
 	case 0:
-		return protocol.AppendPing(nil, protocol.AppendUint(nil, g.Uint64()))
+		return wire.AppendPing(nil, wire.AppendUint(nil, g.Uint64()))
 	case 1:
 		return hello(g.who, "s")
 	case 2:
-		return protocol.AppendPush(nil, "chat:x", g.Uint64(), "said", nil)
+		return wire.AppendPush(nil, "chat:x", g.Uint64(), "said", nil)
 	}
-	return protocol.AppendCall(nil, g.Uint64N(100), g.pick("echo:", "bank:", "chat:x", "trivia:x", "no:", "", "\x00"),
-		g.pick("e", "join", "deposit", "answer", ""), protocol.AppendStr(nil, g.noise(g.IntN(300))))
+	return wire.AppendCall(nil, g.Uint64N(100), g.pick("echo:", "bank:", "chat:x", "trivia:x", "no:", "", "\x00"),
+		g.pick("e", "join", "deposit", "answer", ""), wire.AppendStr(nil, g.noise(g.IntN(300))))
 }
 
 func (g *garbage) attack() attack {

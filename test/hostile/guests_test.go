@@ -15,7 +15,7 @@ import (
 	"gamed/internal/listener/routes"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // guestToken asks for a new guest, or renews the token old.
@@ -141,7 +141,7 @@ func TestSlowClient_SurvivesUnsolicitedPushes(t *testing.T) {
 	testkit.Await(t, "unsolicited pushes are held back", func() bool { return n.metric("gamed_player_unasked_pushes_refused_total") > 0 })
 
 	for range gifts {
-		_, err := ann.next(protocol.KindPush)
+		_, err := ann.next(wire.KindPush)
 		testkit.Must(t, err)
 	}
 }

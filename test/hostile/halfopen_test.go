@@ -12,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -54,7 +55,7 @@ func TestHalfOpenClient(t *testing.T) {
 		}
 	}
 
-	if _, err := p.next(protocol.KindPing); err != nil {
+	if _, err := p.next(wire.KindPing); err != nil {
 		t.Error(err)
 	}
 	if g, ok, err := p.last(); err != nil || !ok || g.Code != protocol.CodeIdle || g.RetryMS < 0 {
@@ -80,24 +81,24 @@ func TestHalfOpenClient(t *testing.T) {
 	}
 
 	back := dial(t, n.Players)
-	again := protocol.AppendHello(nil, protocol.Hello{V: 1, HasName: true, Name: "gone", Session: wel.Session,
-		Seen: []protocol.Seen{{Topic: "chat:lobby", Offset: seen}}})
+	again := wire.AppendHello(nil, wire.Hello{V: 1, HasName: true, Name: "gone", Session: wel.Session,
+		Seen: []wire.Seen{{Topic: "chat:lobby", Offset: seen}}})
 	if _, err := back.Write(again); err != nil {
 		t.Fatal(err)
 	}
 
-	b, err := back.next(protocol.KindWelcome)
+	b, err := back.next(wire.KindWelcome)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if wel, _ := protocol.ParseWelcome(b); !wel.Resumed {
+	if wel, _ := wire.ParseWelcome(b); !wel.Resumed {
 		t.Errorf("WELCOME = %+v, want Resumed", wel)
 	}
-	if b, err = back.next(protocol.KindPush); err != nil {
+	if b, err = back.next(wire.KindPush); err != nil {
 		t.Fatal(err)
 	}
 
-	push, _ := protocol.ParsePush(b)
+	push, _ := wire.ParsePush(b)
 	said := part.Payload(push.Payload).Fields()
 	if text := said.Text("text"); push.Offset != seen+1 || text != "0 still there?" {
 		t.Errorf("replayed push = offset %d, text %q, want the message sent after the disconnect", push.Offset, text)

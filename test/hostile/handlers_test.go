@@ -17,11 +17,12 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // must calls an event and fails the test when the reply has another status.
-func (p *peer) must(t testing.TB, ref uint64, event string, payload []byte, status protocol.Code) protocol.Reply {
+func (p *peer) must(t testing.TB, ref uint64, event string, payload []byte, status protocol.Code) wire.Reply {
 	t.Helper()
 	r, err := p.call(ref, "faulty:", event, payload)
 	if err != nil || r.Status != status {
@@ -89,7 +90,7 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 			crowd++
 			p, _ := mustLogin(t, n.Players, "crowd-"+strconv.Itoa(crowd), "")
 			for i := range uint64(4) {
-				if _, err := p.Write(protocol.AppendCall(nil, i+1, "faulty:", event, nil)); err != nil {
+				if _, err := p.Write(wire.AppendCall(nil, i+1, "faulty:", event, nil)); err != nil {
 					t.Fatal(err)
 				}
 				ref++
@@ -133,7 +134,7 @@ func TestPanicLoop(t *testing.T) {
 
 		ref++
 		r := bad.must(t, ref, "panic", nil, protocol.CodeUnavailable)
-		f, ok := protocol.ParseFailure(r.Payload)
+		f, ok := wire.ParseFailure(r.Payload)
 		if !ok || !f.HasRetry {
 			t.Fatalf("failure in quarantine = %s, want retry_ms", r.Payload)
 		}
@@ -235,7 +236,7 @@ func TestBlockedHandler(t *testing.T) {
 
 	quiet := window()
 	began := time.Now()
-	if _, err := blocks.Write(protocol.AppendCall(nil, 1, "faulty:", "block", part.NewMap().Int("ms", 13_000).Payload())); err != nil {
+	if _, err := blocks.Write(wire.AppendCall(nil, 1, "faulty:", "block", part.NewMap().Int("ms", 13_000).Payload())); err != nil {
 		t.Fatal(err)
 	}
 
@@ -269,9 +270,9 @@ func TestBlockedHandler(t *testing.T) {
 		t.Errorf("the node became unready after %v, want at least 10s", d)
 	}
 
-	if b, err := blocks.next(protocol.KindReply); err != nil {
+	if b, err := blocks.next(wire.KindReply); err != nil {
 		t.Error(err)
-	} else if r, _ := protocol.ParseReply(b); r.Ref != 1 || r.Status != protocol.CodeUnavailable {
+	} else if r, _ := wire.ParseReply(b); r.Ref != 1 || r.Status != protocol.CodeUnavailable {
 		t.Errorf("reply to the blocked call = %+v, want ref 1 and unavailable", r)
 	}
 

@@ -16,7 +16,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/cli/catalog"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // hoardVariable is an environment variable. With it this test binary runs as gamed, with all games and one that limits nothing.
@@ -86,7 +86,7 @@ func hoardCommand() *exec.Cmd {
 }
 
 func callOf(ref int, topic, event string, payload *part.Map) []byte {
-	return protocol.AppendCall(nil, uint64(ref), topic, event, payload.Payload())
+	return wire.AppendCall(nil, uint64(ref), topic, event, payload.Payload())
 }
 
 var longLine = strings.Repeat("x", 2000)

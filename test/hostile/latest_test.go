@@ -16,6 +16,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -55,7 +56,7 @@ type deaf struct {
 // again lets the member read again. It sends a message and reads until it has the newest values after that message. It fails if a push
 // of the stream is missing. It returns how many values and ticks came.
 func (d *deaf) again() (values, ticks int, err error) {
-	if _, err := d.Write(protocol.AppendCall(nil, 2, "pulse:busy", "say",
+	if _, err := d.Write(wire.AppendCall(nil, 2, "pulse:busy", "say",
 		part.NewMap().Text("text", "0 I am back").Payload())); err != nil {
 		return 0, 0, err
 	}
@@ -68,15 +69,15 @@ func (d *deaf) again() (values, ticks int, err error) {
 		if err != nil {
 			return 0, 0, fmt.Errorf("after push %d: %w", at, err)
 		}
-		if r, ok := protocol.ParseReply(b); ok {
+		if r, ok := wire.ParseReply(b); ok {
 			f := part.Payload(r.Payload).Fields()
 			mine = f.Int("n")
 		}
-		if g, ok := protocol.ParseGoaway(b); ok {
+		if g, ok := wire.ParseGoaway(b); ok {
 			return 0, 0, fmt.Errorf("after push %d: unexpected GOAWAY %+v", at, g)
 		}
 
-		p, ok := protocol.ParsePush(b)
+		p, ok := wire.ParsePush(b)
 		if !ok {
 			continue
 		}
@@ -178,7 +179,7 @@ func TestSlowClient_GetsLatestValues(t *testing.T) {
 			t.Fatalf("connections closed as slow_consumer = %v, want 0", got)
 		}
 		for _, d := range all {
-			_, _ = d.Write(protocol.AppendBye(nil))
+			_, _ = d.Write(wire.AppendBye(nil))
 			_ = d.Close()
 		}
 

@@ -12,6 +12,7 @@ import (
 	"gamed/client"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -108,7 +109,7 @@ func visit(n *node, name string) error {
 	if r, err := p.call(1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
 		return fmt.Errorf("echo: %s: %w", r.Status, err)
 	}
-	if _, err := p.Write(protocol.AppendBye(nil)); err != nil {
+	if _, err := p.Write(wire.AppendBye(nil)); err != nil {
 		return fmt.Errorf("say BYE: %w", err)
 	}
 

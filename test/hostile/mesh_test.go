@@ -18,7 +18,7 @@ import (
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // The frames of a mesh link; see internal/cluster/mesh.
@@ -155,20 +155,20 @@ func intrude(t *testing.T, n *node, name string) (lanes [2]net.Conn) {
 func link(addr string, to, self envelope.NodeID) (lanes [2]net.Conn, err error) {
 	seq := lives.Add(1)
 	for _, lane := range []mesh.Lane{mesh.Control, mesh.Data} {
-		h := protocol.AppendArray([]byte{meshHello}, 13)
-		h = protocol.AppendStr(h, "gamed-mesh")
-		h = protocol.AppendUint(h, cluster.WireMin)
-		h = protocol.AppendUint(h, cluster.WireMax)
-		h = protocol.AppendStr(h, "gamed")
-		h = protocol.AppendUint(h, cluster.ConfigHash("gamed", cluster.Quorum, ""))
-		h = protocol.AppendStr(h, self.Name)
-		h = protocol.AppendUint(h, self.Boot)
-		h = protocol.AppendUint(h, uint64(lane))
-		h = protocol.AppendStr(h, to.Name)
-		h = protocol.AppendUint(h, to.Boot)
-		h = protocol.AppendUint(h, seq)
-		h = protocol.AppendUint(h, 0)
-		h = protocol.AppendBin(h, nil)
+		h := wire.AppendArray([]byte{meshHello}, 13)
+		h = wire.AppendStr(h, "gamed-mesh")
+		h = wire.AppendUint(h, cluster.WireMin)
+		h = wire.AppendUint(h, cluster.WireMax)
+		h = wire.AppendStr(h, "gamed")
+		h = wire.AppendUint(h, cluster.ConfigHash("gamed", cluster.Quorum, ""))
+		h = wire.AppendStr(h, self.Name)
+		h = wire.AppendUint(h, self.Boot)
+		h = wire.AppendUint(h, uint64(lane))
+		h = wire.AppendStr(h, to.Name)
+		h = wire.AppendUint(h, to.Boot)
+		h = wire.AppendUint(h, seq)
+		h = wire.AppendUint(h, 0)
+		h = wire.AppendBin(h, nil)
 		if lanes[lane], err = greet(addr, meshFrame(h)); err != nil {
 			if lane == mesh.Data {
 				_ = lanes[mesh.Control].Close()

@@ -17,7 +17,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // abuse is one way to fill a server's memory within the rate limit.
@@ -130,8 +130,8 @@ func (m *mob) abuseOneConnection(ctx context.Context, player int, token string, 
 	defer func() { _ = raw.Close() }()
 
 	p := wrapPeer(c.(stream))
-	_, _ = p.Write(helloWith(token, protocol.LastSession))
-	if _, err := p.next(protocol.KindWelcome); err != nil {
+	_, _ = p.Write(helloWith(token, wire.LastSession))
+	if _, err := p.next(wire.KindWelcome); err != nil {
 		return
 	}
 

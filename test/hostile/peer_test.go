@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -50,7 +51,7 @@ func dial(t testing.TB, addr string) *peer {
 
 // frame reads the body of one frame and checks it.
 func (p *peer) frame() ([]byte, error) {
-	var h [protocol.LengthSize]byte
+	var h [wire.LengthSize]byte
 	if _, err := io.ReadFull(p.r, h[:]); err != nil {
 		return nil, err
 	}
@@ -64,24 +65,24 @@ func (p *peer) frame() ([]byte, error) {
 	if _, err := io.ReadFull(p.r, b); err != nil {
 		return nil, fmt.Errorf("the server's frame is truncated: %w", err)
 	}
-	if err := protocol.CheckFrame(b); err != nil {
+	if err := wire.CheckFrame(b); err != nil {
 		return nil, fmt.Errorf("the server's frame % x: %w", b[:min(n, 64)], err)
 	}
 	return b, nil
 }
 
 // next reads frames until one of the given kind comes.
-func (p *peer) next(kind protocol.Kind) ([]byte, error) {
+func (p *peer) next(kind wire.Kind) ([]byte, error) {
 	for {
 		b, err := p.frame()
 		if err != nil {
 			return nil, fmt.Errorf("wait for a frame of kind %d: %w", kind, err)
 		}
-		switch k, _ := protocol.FrameKind(b); k {
+		switch k, _ := wire.FrameKind(b); k {
 		case kind:
 			return b, nil
-		case protocol.KindGoaway:
-			g, _ := protocol.ParseGoaway(b)
+		case wire.KindGoaway:
+			g, _ := wire.ParseGoaway(b)
 			return nil, fmt.Errorf("wait for a frame of kind %d: GOAWAY %s: %s", kind, g.Code, g.Reason)
 		default:
 		}
@@ -89,21 +90,21 @@ func (p *peer) next(kind protocol.Kind) ([]byte, error) {
 }
 
 func hello(name, session string) []byte {
-	return protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, HasName: true, Name: name, Session: session})
+	return wire.AppendHello(nil, wire.Hello{V: protocol.Version, HasName: true, Name: name, Session: session})
 }
 
 // login sends HELLO and waits for WELCOME.
-func (p *peer) login(name, session string) (protocol.Welcome, error) {
+func (p *peer) login(name, session string) (wire.Welcome, error) {
 	if _, err := p.Write(hello(name, session)); err != nil {
-		return protocol.Welcome{}, err
+		return wire.Welcome{}, err
 	}
 
-	b, err := p.next(protocol.KindWelcome)
+	b, err := p.next(wire.KindWelcome)
 	if err != nil {
-		return protocol.Welcome{}, err
+		return wire.Welcome{}, err
 	}
 
-	w, ok := protocol.ParseWelcome(b)
+	w, ok := wire.ParseWelcome(b)
 	if !ok {
 		return w, fmt.Errorf("malformed WELCOME % x", b)
 	}
@@ -111,24 +112,24 @@ func (p *peer) login(name, session string) (protocol.Welcome, error) {
 }
 
 // call sends a call and waits for the reply.
-func (p *peer) call(ref uint64, topic, event string, payload []byte) (protocol.Reply, error) {
-	if _, err := p.Write(protocol.AppendCall(nil, ref, topic, event, payload)); err != nil {
-		return protocol.Reply{}, err
+func (p *peer) call(ref uint64, topic, event string, payload []byte) (wire.Reply, error) {
+	if _, err := p.Write(wire.AppendCall(nil, ref, topic, event, payload)); err != nil {
+		return wire.Reply{}, err
 	}
 
 	for {
-		b, err := p.next(protocol.KindReply)
+		b, err := p.next(wire.KindReply)
 		if err != nil {
-			return protocol.Reply{}, err
+			return wire.Reply{}, err
 		}
-		if r, ok := protocol.ParseReply(b); ok && r.Ref == ref {
+		if r, ok := wire.ParseReply(b); ok && r.Ref == ref {
 			return r, nil
 		}
 	}
 }
 
 // last reads until the server closes the connection. It returns the last frame if that is a GOAWAY.
-func (p *peer) last() (g protocol.Goaway, ok bool, err error) {
+func (p *peer) last() (g wire.Goaway, ok bool, err error) {
 	for {
 		b, err := p.frame()
 		switch {
@@ -137,12 +138,12 @@ func (p *peer) last() (g protocol.Goaway, ok bool, err error) {
 		case err != nil:
 			return g, ok, err
 		}
-		g, ok = protocol.ParseGoaway(b)
+		g, ok = wire.ParseGoaway(b)
 	}
 }
 
 // mustLogin is dial and login. It fails the test when the login fails.
-func mustLogin(t testing.TB, addr, name, session string) (*peer, protocol.Welcome) {
+func mustLogin(t testing.TB, addr, name, session string) (*peer, wire.Welcome) {
 	t.Helper()
 	p := dial(t, addr)
 	w, err := p.login(name, session)

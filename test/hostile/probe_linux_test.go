@@ -16,6 +16,7 @@ import (
 	"unsafe"
 
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -62,7 +63,7 @@ var errNoTime = errors.New("the reply has no receive timestamp")
 func (p *probe) echo() (time.Duration, error) {
 	p.ref++
 	_ = p.SetDeadline(time.Now().Add(patience))
-	call := protocol.AppendCall(nil, p.ref, "echo:", "e", nil)
+	call := wire.AppendCall(nil, p.ref, "echo:", "e", nil)
 	began := time.Now()
 
 	if _, err := p.Write(call); err != nil {
@@ -86,15 +87,15 @@ func (p *probe) echo() (time.Duration, error) {
 		}
 
 		have += n
-		if have < protocol.LengthSize {
+		if have < wire.LengthSize {
 			continue
 		}
 
-		want := protocol.LengthSize + int(binary.BigEndian.Uint32(p.buf[:]))
+		want := wire.LengthSize + int(binary.BigEndian.Uint32(p.buf[:]))
 		if have < want && want <= len(p.buf) {
 			continue
 		}
-		if r, ok := protocol.ParseReply(p.buf[protocol.LengthSize:have]); !ok || have != want ||
+		if r, ok := wire.ParseReply(p.buf[wire.LengthSize:have]); !ok || have != want ||
 			r.Ref != p.ref || r.Status != protocol.CodeOK {
 			return 0, fmt.Errorf("echo response = % x, want exactly one ok reply", p.buf[:have])
 		}

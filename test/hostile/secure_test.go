@@ -18,11 +18,12 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // enter sends HELLO with a token on a new connection and returns the reply: WELCOME or GOAWAY.
-func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g protocol.Goaway) {
+func (v *vault) enter(p *peer, token, session string) (w wire.Welcome, g wire.Goaway) {
 	v.t.Helper()
 	if _, err := p.Write(helloWith(token, session)); err != nil {
 		v.t.Fatal(err)
@@ -33,8 +34,8 @@ func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g pro
 		v.t.Fatalf("read the response to HELLO: %v", err)
 	}
 
-	w, _ = protocol.ParseWelcome(b)
-	g, _ = protocol.ParseGoaway(b)
+	w, _ = wire.ParseWelcome(b)
+	g, _ = wire.ParseGoaway(b)
 	return w, g
 }
 
@@ -80,7 +81,7 @@ func TestLogin_RequiresValidToken(t *testing.T) {
 
 	question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
 		Int("answer", 0).Raw("seconds", part.PayloadOf(1)).Payload()
-	show := part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
+	show := part.NewMap().Raw("questions", append(wire.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
 	if r, err := guest.call(1, "trivia:x", "open", show); err != nil || r.Status != protocol.CodeForbidden {
 		t.Errorf("open without the host role = %+v, %v, want forbidden", r, err)
 	}
@@ -439,7 +440,7 @@ func TestProxyHeader_OnlyFromProxyNetworks(t *testing.T) {
 		if _, err := p.Write(append(append([]byte{}, first...), hello("ann", "")...)); err != nil {
 			return err
 		}
-		_, err := p.next(protocol.KindWelcome)
+		_, err := p.next(wire.KindWelcome)
 		return err
 	}
 

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -101,7 +102,7 @@ func TestSlowClient_TimesOut(t *testing.T) {
 	text := strings.Repeat("x", 30_000)
 	var since []time.Time
 	for i, d := range []struct{ name, hello, call string }{
-		{"binary", string(hello("slow-binary", "")), string(protocol.AppendCall(nil, 1, "echo:", "e", protocol.AppendStr(nil, text)))},
+		{"binary", string(hello("slow-binary", "")), string(wire.AppendCall(nil, 1, "echo:", "e", wire.AppendStr(nil, text)))},
 		{"JSON", `[1,{"v":1,"name":"slow-json"}]` + "\n", `[3,1,"echo:","e","` + text + `"]` + "\n"},
 		{"words", "hello slow-words\n", `call echo: e "` + text + `"` + "\n"},
 	} {

@@ -15,6 +15,7 @@ import (
 
 	"gamed/internal/auth"
 	"gamed/internal/testkit"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -125,5 +126,5 @@ func (v *vault) dialTLS(addr string) *peer {
 }
 
 func helloWith(token, session string) []byte {
-	return protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, Token: token, HasToken: true, Session: session})
+	return wire.AppendHello(nil, wire.Hello{V: protocol.Version, Token: token, HasToken: true, Session: session})
 }

@@ -27,7 +27,7 @@ import (
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 const (
@@ -226,14 +226,14 @@ func dialSkimming(ctx context.Context, addr string) (net.Conn, error) {
 
 func (s *skimming) Read(b []byte) (int, error) {
 	for s.left == 0 && s.sign == "" {
-		head, err := s.in.Peek(protocol.LengthSize)
+		head, err := s.in.Peek(wire.LengthSize)
 		if err != nil {
 			return 0, err
 		}
-		s.left = protocol.LengthSize + int(binary.BigEndian.Uint32(head))
+		s.left = wire.LengthSize + int(binary.BigEndian.Uint32(head))
 		if s.left <= s.in.Buffered() {
 			frame, _ := s.in.Peek(s.left)
-			if push, ok := protocol.ParsePush(frame[protocol.LengthSize:]); ok && string(push.Topic) == "chat:show" {
+			if push, ok := wire.ParsePush(frame[wire.LengthSize:]); ok && string(push.Topic) == "chat:show" {
 				_, _ = s.in.Discard(s.left) // it is in the buffer
 				s.left = 0
 				if s.in.Buffered() == 0 {

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/player/accounts"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -94,15 +95,15 @@ func (w *world) applyCommand(c accounts.Command) (accounts.Result, error) {
 func (w *world) readEstate(login string) (name string, coins int64) {
 	n := w.slots[w.rnd.IntN(len(w.slots))]
 	k := w.newConn(login, n)
-	n.core.Gateway.Hello(k, protocol.Hello{})
+	n.core.Gateway.Hello(k, wire.Hello{})
 	defer n.core.ConnClosed(k)
 	defer k.Close()
-	n.core.Gateway.Frames(k, protocol.AppendCall(nil, 1, estateTopic, "coins", nil))
+	n.core.Gateway.Frames(k, wire.AppendCall(nil, 1, estateTopic, "coins", nil))
 
 	isDone := w.run(10*time.Second, func() bool {
 		for frame, rest := envelope.CutFrame(k.frames); frame != nil && k.welcome != nil; frame, rest = envelope.CutFrame(rest) {
-			if reply, ok := protocol.ParseReply(frame[protocol.LengthSize:]); ok && reply.Status == protocol.CodeOK {
-				welcome, _ := protocol.ParseWelcome(k.welcome[protocol.LengthSize:])
+			if reply, ok := wire.ParseReply(frame[wire.LengthSize:]); ok && reply.Status == protocol.CodeOK {
+				welcome, _ := wire.ParseWelcome(k.welcome[wire.LengthSize:])
 				fields := part.Payload(reply.Payload).Fields()
 				name, coins = welcome.Player, fields.Int("coins")
 			}

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // tickerGame broadcasts outside the stream.
@@ -79,7 +79,7 @@ func TestSimPush_LostLatestIsRepaired(t *testing.T) {
 		phones := w.joinTicker(9, 1)
 		seen := make([]int64, len(phones))
 		for i, p := range phones {
-			p.onPush = func(push protocol.Push) {
+			p.onPush = func(push wire.Push) {
 				fields := part.Payload(push.Payload).Fields()
 				seen[i] = max(seen[i], fields.Int("n"))
 			}
@@ -125,7 +125,7 @@ func TestSimSocketCheck_SurvivesLostReply(t *testing.T) {
 		paused := w.slots[2]
 		hasSeen := make([]bool, len(phones))
 		for i, p := range phones {
-			p.onPush = func(push protocol.Push) {
+			p.onPush = func(push wire.Push) {
 				fields := part.Payload(push.Payload).Fields()
 				hasSeen[i] = hasSeen[i] || fields.Int("n") == 1
 			}

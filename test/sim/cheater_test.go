@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -104,11 +105,11 @@ func (c *cheater) read(k *conn) {
 
 	frames := k.frames
 	k.frames = nil
-	eachFrame(frames, func(reply protocol.Reply) {
+	eachFrame(frames, func(reply wire.Reply) {
 		if reply.Status == protocol.CodeUnavailable && c.repeat != nil && c.show.w.now()-k.opened > 5*time.Second {
 			c.send(c.repeat)
 		}
-	}, func(protocol.Push) {})
+	}, func(wire.Push) {})
 }
 
 func (c *cheater) connect(session string) {
@@ -119,7 +120,7 @@ func (c *cheater) connect(session string) {
 	}
 
 	c.sockets = append([]*conn{w.newConn(c.name, n)}, c.sockets...)
-	n.core.Gateway.Hello(c.sockets[0], protocol.Hello{Session: session, Attempt: c.rnd.Uint64N(2) * c.sockets[0].id})
+	n.core.Gateway.Hello(c.sockets[0], wire.Hello{Session: session, Attempt: c.rnd.Uint64N(2) * c.sockets[0].id})
 	if len(c.sockets) > 3 {
 		c.sockets[3].hangUp()
 		c.sockets = c.sockets[:3]
@@ -138,7 +139,7 @@ func (c *cheater) nextRef() uint64 {
 }
 
 func (c *cheater) frame(ref uint64, event string, payload any) []byte {
-	return protocol.AppendCall(nil, ref, c.topic, event, game.Encode(payload))
+	return wire.AppendCall(nil, ref, c.topic, event, game.Encode(payload))
 }
 
 // randomCall never picks choice 0 or 1, so that the counts of those can be checked exactly.

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -127,7 +128,7 @@ func (w *world) logFor(player, format string, args ...any) {
 
 func (c *client) call(topic, event string, payload part.Payload, amount int64, to *client) {
 	c.ref++
-	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount,
+	c.open = append(c.open, &call{ref: c.ref, event: event, frame: wire.AppendCall(nil, c.ref, topic, event, payload), amount: amount,
 		to: to, made: c.w.now(),
 		before: c.deposits, due: 1})
 }
@@ -218,10 +219,10 @@ func (c *client) connect(n *node) {
 	c.logf("connects to %s", n.id.Name)
 	c.conn = w.newConn(c.name, n)
 
-	h := protocol.Hello{Session: c.session, Attempt: w.numbers}
+	h := wire.Hello{Session: c.session, Attempt: w.numbers}
 	if c.session != "" {
 		h.Ref = c.ref
-		h.Seen = []protocol.Seen{{Topic: lobby, Offset: c.offset}}
+		h.Seen = []wire.Seen{{Topic: lobby, Offset: c.offset}}
 	}
 
 	n.core.Gateway.Hello(c.conn, h)
@@ -245,7 +246,7 @@ func (c *client) read() {
 	}
 
 	if !k.welcomed {
-		f, _ := protocol.ParseWelcome(welcome[protocol.LengthSize:])
+		f, _ := wire.ParseWelcome(welcome[wire.LengthSize:])
 		if c.session != "" && c.session != f.Session && !(c.isVisitor && w.forks) {
 			w.fail("%s has lost its session", c.name)
 		}
@@ -255,11 +256,11 @@ func (c *client) read() {
 	}
 
 	for len(b) > 0 {
-		n := protocol.LengthSize + int(binary.BigEndian.Uint32(b))
-		if r, ok := protocol.ParseReply(b[protocol.LengthSize:n]); ok {
+		n := wire.LengthSize + int(binary.BigEndian.Uint32(b))
+		if r, ok := wire.ParseReply(b[wire.LengthSize:n]); ok {
 			k.heard = w.now()
 			c.answered(r)
-		} else if p, ok := protocol.ParsePush(b[protocol.LengthSize:n]); ok && string(p.Topic) == lobby {
+		} else if p, ok := wire.ParsePush(b[wire.LengthSize:n]); ok && string(p.Topic) == lobby {
 			c.pushed(p)
 		} else if ok && string(p.Event) == "degraded" {
 			fields := part.Payload(p.Payload).Fields()
@@ -270,7 +271,7 @@ func (c *client) read() {
 	}
 }
 
-func (c *client) answered(r protocol.Reply) {
+func (c *client) answered(r wire.Reply) {
 	i := slices.IndexFunc(c.open, func(o *call) bool { return o.ref == r.Ref })
 	if i < 0 {
 		return
@@ -342,7 +343,7 @@ func (c *client) judgeBalance(o *call, balance int64) {
 }
 
 // pushed checks the lobby's stream: no gaps, no duplicates, and each sender's messages in order. After data loss it may rewind.
-func (c *client) pushed(p protocol.Push) {
+func (c *client) pushed(p wire.Push) {
 	w := c.w
 	before := c.offset
 	if p.Offset == 0 {

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/store"
 	"gamed/internal/store/state"
 	"gamed/internal/store/storetest"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // The invariants of this file hold in every scenario. They look into disks and nodes, because a client would notice their violation only
@@ -120,12 +120,12 @@ func differingSections(a, b state.Sections) []string {
 // hasLostSocket reports whether a member's record has changed only by losing its socket. Each owner derives that from the table, so a room
 // does not rewrite its members when a gateway dies. But a whole state has it.
 func hasLostSocket(before, after []byte) bool {
-	c := protocol.NewCursor(before)
+	c := wire.NewCursor(before)
 	c.Text() // the session
 	c.Uint() // the gateway
 	head := before[:len(before)-len(c.Rest())]
 	_, hasSocket := c.Uint()
-	return hasSocket && bytes.Equal(after, slices.Concat(head, protocol.AppendUint(nil, 0), c.Rest()))
+	return hasSocket && bytes.Equal(after, slices.Concat(head, wire.AppendUint(nil, 0), c.Rest()))
 }
 
 // storesOf yields the stores that must have an entity, with their names.
@@ -184,7 +184,7 @@ func (w *world) addListeners() {
 	for _, gateway := range w.slots {
 		for _, owner := range w.slots {
 			k := w.newConn(w.nameOwnedBy(fmt.Sprint("listener", gateway.slot, owner.slot), owner), gateway)
-			gateway.core.Gateway.Hello(k, protocol.Hello{Attempt: k.id})
+			gateway.core.Gateway.Hello(k, wire.Hello{Attempt: k.id})
 			isReported := false
 			w.actors = append(w.actors, func() {
 				if k.closed.Load() && !isReported {

@@ -12,8 +12,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 	"gamed/test/sim/swarm"
 )
 
@@ -269,7 +270,7 @@ func (m *match) recordCall(caller *member, verb swarm.Verb, call swarm.Call, rec
 	}
 }
 
-func (p *member) handlePush(push protocol.Push) {
+func (p *member) handlePush(push wire.Push) {
 	p.checkOffset(push)
 	fields := part.Payload(push.Payload).Fields()
 	switch string(push.Event) {
@@ -289,7 +290,7 @@ func (p *member) handlePush(push protocol.Push) {
 }
 
 // checkOffset checks that the room's stream has no gap and no duplicate on the first socket, also where "state" is inserted.
-func (p *member) checkOffset(push protocol.Push) {
+func (p *member) checkOffset(push wire.Push) {
 	want, hasJoined := p.offsets[p.topic]
 	if string(push.Event) != "state" {
 		want++

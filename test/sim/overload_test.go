@@ -8,6 +8,7 @@ import (
 	"gamed/game"
 	"gamed/internal/base/sched"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -27,7 +28,7 @@ type workAnswer struct {
 }
 
 // noteWorkAnswer records a reply, and reports whether the call is finished. A client tries a call twice.
-func (w *world) noteWorkAnswer(o *call, r protocol.Reply) (isOver bool) {
+func (w *world) noteWorkAnswer(o *call, r wire.Reply) (isOver bool) {
 	w.workAnswers = append(w.workAnswers, workAnswer{o.sent, w.now(), r.Status == protocol.CodeOK})
 	return r.Status == protocol.CodeOK || o.sent > o.made+100*time.Millisecond
 }

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/part/branch"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,7 +22,7 @@ type phone struct {
 	name    string
 	topic   string        // the default for its calls
 	latency time.Duration // one way
-	onPush  func(protocol.Push)
+	onPush  func(wire.Push)
 
 	conn     *conn
 	retryAt  time.Duration // when it reconnects
@@ -50,7 +51,7 @@ type phoneCall struct {
 }
 
 func (w *world) addPhone(name, topic string, latency time.Duration) *phone {
-	p := &phone{w: w, name: name, topic: topic, latency: latency, onPush: func(protocol.Push) {}, offsets: map[string]uint64{"": 0}}
+	p := &phone{w: w, name: name, topic: topic, latency: latency, onPush: func(wire.Push) {}, offsets: map[string]uint64{"": 0}}
 	w.phones = append(w.phones, p)
 	return p
 }
@@ -62,14 +63,14 @@ func (p *phone) call(event string, payload any, onReply func(protocol.Code, part
 func (p *phone) callTopic(topic, event string, payload any, onReply func(protocol.Code, part.Payload)) {
 	p.ref++
 	p.w.calls++
-	frame := protocol.AppendCall(nil, p.ref, topic, event, game.Encode(payload))
+	frame := wire.AppendCall(nil, p.ref, topic, event, game.Encode(payload))
 	p.open = append(p.open, &phoneCall{ref: p.ref, topic: topic, event: event, frame: frame, made: p.w.now(), due: 1, onReply: onReply})
 }
 
 // cast does nothing without a connection.
 func (p *phone) cast(topic, event string, payload any) {
 	if p.conn != nil && p.conn.welcomed {
-		p.send(protocol.AppendCall(nil, 0, topic, event, game.Encode(payload)))
+		p.send(wire.AppendCall(nil, 0, topic, event, game.Encode(payload)))
 	}
 }
 
@@ -165,10 +166,10 @@ func (w *world) deliverDue(queue *[]frame) {
 func (p *phone) connect(n *node) {
 	p.conn = p.w.newConn(p.name, n)
 	p.sockets++
-	hello := protocol.Hello{Session: p.session, Attempt: p.conn.id}
+	hello := wire.Hello{Session: p.session, Attempt: p.conn.id}
 	if p.session != "" {
 		for topic, offset := range sched.Range(p.offsets) {
-			hello.Seen = append(hello.Seen, protocol.Seen{Topic: topic, Offset: offset})
+			hello.Seen = append(hello.Seen, wire.Seen{Topic: topic, Offset: offset})
 		}
 	}
 
@@ -198,18 +199,18 @@ func (p *phone) receive() {
 }
 
 func (p *phone) handleWelcome(frame []byte) {
-	welcome, _ := protocol.ParseWelcome(frame[protocol.LengthSize:])
+	welcome, _ := wire.ParseWelcome(frame[wire.LengthSize:])
 	p.w.logFor(p.name, "is welcomed: resumed %v, missed %v", welcome.Resumed, welcome.Missed)
 	if welcome.Session != p.session {
 		p.session = welcome.Session
 		p.sessions++
 	}
-	if slices.Contains(welcome.Missed, protocol.Missed{Topic: "", Missed: true}) {
+	if slices.Contains(welcome.Missed, wire.Missed{Topic: "", Missed: true}) {
 		p.missedOwnAt = time.Now().UnixNano()
 	}
 }
 
-func (p *phone) handlePush(push protocol.Push) {
+func (p *phone) handlePush(push wire.Push) {
 	p.w.logFor(p.name, "gets %q %d %s %.200q", push.Topic, push.Offset, push.Event, push.Payload)
 	p.onPush(push)
 	if push.Offset > 0 {
@@ -225,7 +226,7 @@ func branchOf(topic, player string) string {
 	return topic
 }
 
-func (p *phone) handleReply(reply protocol.Reply) {
+func (p *phone) handleReply(reply wire.Reply) {
 	i := slices.IndexFunc(p.open, func(c *phoneCall) bool { return c.ref == reply.Ref })
 	if i < 0 {
 		return
@@ -245,11 +246,11 @@ func (p *phone) handleReply(reply protocol.Reply) {
 	c.onReply(reply.Status, reply.Payload)
 }
 
-func eachFrame(frames []byte, onReply func(protocol.Reply), onPush func(protocol.Push)) {
+func eachFrame(frames []byte, onReply func(wire.Reply), onPush func(wire.Push)) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		if reply, ok := protocol.ParseReply(frame[protocol.LengthSize:]); ok {
+		if reply, ok := wire.ParseReply(frame[wire.LengthSize:]); ok {
 			onReply(reply)
-		} else if push, ok := protocol.ParsePush(frame[protocol.LengthSize:]); ok {
+		} else if push, ok := wire.ParsePush(frame[wire.LengthSize:]); ok {
 			onPush(push)
 		}
 	}
@@ -258,7 +259,7 @@ func eachFrame(frames []byte, onReply func(protocol.Reply), onPush func(protocol
 func (n *node) acceptsPlayers() bool { return n.runs() && !n.draining && n.w.now() < n.lease }
 
 func (k *conn) sessionID() string {
-	welcome, _ := protocol.ParseWelcome(k.welcome[protocol.LengthSize:])
+	welcome, _ := wire.ParseWelcome(k.welcome[wire.LengthSize:])
 	return welcome.Session
 }
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
-	"gamed/protocol/delta"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
 	"gamed/test/sim/swarm"
 )
 
@@ -49,7 +49,7 @@ func TestSimPush_SurvivesLoss(t *testing.T) {
 						w.run(500*time.Millisecond, nil)
 						drill.lastCall = len(m.members)*(m.number+1) - 1 // with the next ID, the group of To has all members
 						m.callVerb(m.members[0], verbsNamed(way.verb)[0])
-						if !loss.lose(w, protocol.AppendStr(nil, way.event)) {
+						if !loss.lose(w, wire.AppendStr(nil, way.event)) {
 							w.fail("the scenario has lost no push of %s", way.verb)
 						}
 						m.runScript(func() {

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // countedKind makes player parts that count how often the room has made them run a hook.
@@ -139,7 +139,7 @@ func TestSimQuestion_ResultWaitsOnlyForVerdict(t *testing.T) {
 	forHostedShows(t, 30, func(s *hostedShow) {
 		var arrivals []time.Duration
 		for _, p := range s.phones {
-			p.onPush = func(push protocol.Push) {
+			p.onPush = func(push wire.Push) {
 				if string(push.Event) == "result" {
 					arrivals = append(arrivals, s.w.now())
 				}

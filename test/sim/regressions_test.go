@@ -12,7 +12,7 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/protocol"
+	"gamed/internal/wire"
 	"gamed/test/sim/swarm"
 )
 
@@ -233,7 +233,7 @@ func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
 				}
 				w.run(15*time.Second, nil)
 				hasNote := false
-				p.onPush = func(push protocol.Push) { hasNote = hasNote || string(push.Event) == string(swarm.NotePush) }
+				p.onPush = func(push wire.Push) { hasNote = hasNote || string(push.Event) == string(swarm.NotePush) }
 				speaker := w.addPhone("bob", namedRoom(0), 0)
 				w.callAll("join", nil, speaker)
 				w.callAll(swarm.InBranch.Event(), swarm.Call{ID: 1, Verb: "Broadcast", Count: 1}, speaker)
@@ -253,7 +253,7 @@ func TestSimSocketCheck_FindsReplacedSocket(t *testing.T) {
 		name := w.nameOwnedBy("ann", w.slots[0])
 		w.drops = func(e *envelope.Envelope) bool { return e.Flags.Has(envelope.FlagClose) }
 		for range 2 {
-			gateway.core.Gateway.Hello(w.newConn(name, gateway), protocol.Hello{})
+			gateway.core.Gateway.Hello(w.newConn(name, gateway), wire.Hello{})
 			w.run(12*time.Second, nil)
 		}
 		w.do("kill 1")

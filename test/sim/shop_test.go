@@ -14,6 +14,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -140,7 +141,7 @@ func (c *client) callShop(event string) {
 }
 
 // noteShopAnswer records a final reply. It returns false if the call was not to the shop.
-func (c *client) noteShopAnswer(o *call, r protocol.Reply) bool {
+func (c *client) noteShopAnswer(o *call, r wire.Reply) bool {
 	switch {
 	case o.event == "list" || o.event == "mine":
 		var read struct {
@@ -167,7 +168,7 @@ func (c *client) checkPurchaseIsDurable(o *call) {
 	if o.event == "buy" {
 		key, section = envelope.PlayerPrefix+c.name, state.PlayerPartPrefix+shopPurse
 	}
-	c.w.checkDurable(key, o.name, o.made, func(s state.Sections) bool { return bytes.Contains(s[section], protocol.AppendStr(nil, o.name)) })
+	c.w.checkDurable(key, o.name, o.made, func(s state.Sections) bool { return bytes.Contains(s[section], wire.AppendStr(nil, o.name)) })
 }
 
 // wrongInShop returns what is wrong with a client's calls, or "".

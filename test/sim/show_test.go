@@ -14,6 +14,7 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -210,7 +211,7 @@ func (s *liveShow) injectFault(mayCutPower bool) {
 // probeTime bounds one probe: the room's commit, a flush of the stores, and a round trip to a node.
 func (s *liveShow) probeTime() time.Duration { return 6*(s.w.minDelay+s.w.slow) + 200*time.Millisecond }
 
-func (c *contestant) handlePush(raw protocol.Push) {
+func (c *contestant) handlePush(raw wire.Push) {
 	c.recordPush(raw)
 	event := string(raw.Event)
 	var push shown
@@ -327,7 +328,7 @@ func (c *contestant) beginRecord() {
 }
 
 // recordPush records a push as the checker expects it: all branches have the lead's topic, and the own stream begins with the run.
-func (c *contestant) recordPush(raw protocol.Push) {
+func (c *contestant) recordPush(raw wire.Push) {
 	push := gameclient.Push{Offset: raw.Offset, Event: string(raw.Event), Payload: raw.Payload}
 	if len(raw.Topic) > 0 {
 		push.Topic = c.show.host.topic
@@ -339,7 +340,7 @@ func (c *contestant) recordPush(raw protocol.Push) {
 	var state struct{ Stage struct{ Result game.Payload } }
 	_ = game.Payload(raw.Payload).Decode(&state)                                    // handlePush reports an error
 	if result := state.Stage.Result; len(result) > 0 && c.show.record.HasPowerCut { // that may have lost the push of the result
-		c.recordPush(protocol.Push{Topic: raw.Topic, Event: []byte("result"), Payload: result})
+		c.recordPush(wire.Push{Topic: raw.Topic, Event: []byte("result"), Payload: result})
 	}
 	if fields := push.Payload.Fields(); push.Event == "result" {
 		c.show.questions[fields.Int("q")].hasCounts = true

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -36,7 +37,7 @@ func (s *Service) Ask(ctx context.Context, r admin.AskRequest) (out admin.Outcom
 	reply, err := askQuery.askOwner(ctx, s, envelope.KeyOf(message.To), message)
 	out = admin.Outcome{Status: string(reply.Code), Reason: reply.Reason}
 	if err == nil && reply.Code == protocol.CodeOK {
-		out.Reply, err = protocol.AppendJSON(nil, reply.Payload)
+		out.Reply, err = wire.AppendJSON(nil, reply.Payload)
 	}
 	return out, err
 }

@@ -15,6 +15,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -72,7 +73,7 @@ type gameMessage struct {
 func newGameMessage(in admin.Message) (m gameMessage, err error) {
 	m = gameMessage{To: part.Address{Player: in.Player, Topic: in.Topic}, Event: in.Event, Payload: part.EmptyMap}
 	if len(in.Payload) > 0 {
-		if m.Payload, err = protocol.AppendFromJSON(nil, in.Payload); err != nil {
+		if m.Payload, err = wire.AppendFromJSON(nil, in.Payload); err != nil {
 			return m, fmt.Errorf("%w: payload: %w", admin.ErrInvalid, err)
 		}
 	}

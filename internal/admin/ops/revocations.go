@@ -23,6 +23,7 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store/archive"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -119,12 +120,12 @@ func (r *revocationsRoom) Call(c *part.Context, m *part.Message) {
 // Snapshot implements part.Room.
 func (r *revocationsRoom) Snapshot(dst []byte) []byte {
 	text, _ := json.Marshal(&r.list) // it has only strings and numbers
-	return protocol.AppendStr(dst, string(text))
+	return wire.AppendStr(dst, string(text))
 }
 
 // Restore implements part.Room.
 func (r *revocationsRoom) Restore(b []byte) error {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	text, _ := c.Text() // empty text fails to parse as JSON
 	r.list = revocationList{}
 	return json.Unmarshal(text, &r.list)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gobwas/ws"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -50,12 +51,12 @@ func Upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
 // Write sends whole frames, each as one message. It drops a frame that is cut off.
 func (w *webSocket) Write(frames []byte) (int, error) {
 	var out bytes.Buffer
-	for rest := frames; len(rest) >= protocol.LengthSize; {
-		end := protocol.LengthSize + int(binary.BigEndian.Uint32(rest))
+	for rest := frames; len(rest) >= wire.LengthSize; {
+		end := wire.LengthSize + int(binary.BigEndian.Uint32(rest))
 		if end > len(rest) {
 			break
 		}
-		_ = ws.WriteFrame(&out, ws.MaskFrame(ws.NewBinaryFrame(rest[protocol.LengthSize:end]))) // a bytes.Buffer does not fail
+		_ = ws.WriteFrame(&out, ws.MaskFrame(ws.NewBinaryFrame(rest[wire.LengthSize:end]))) // a bytes.Buffer does not fail
 		rest = rest[end:]
 	}
 

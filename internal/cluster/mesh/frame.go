@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // A frame is a 4-byte big-endian length and a body of 1 to envelope.MaxSize bytes (before the welcome: at most maxHello).
@@ -83,17 +83,17 @@ func readFrame(r io.Reader) ([]byte, error) {
 
 // fieldReader reads the elements of a link frame's array. isBad becomes true when an element is missing, has the wrong type or is too long.
 type fieldReader struct {
-	cursor    protocol.Cursor
+	cursor    wire.Cursor
 	remaining int
 	isBad     bool
 }
 
 // newFieldReader starts to read a link frame. Its body must be one well-formed msgpack value.
 func newFieldReader(body []byte) fieldReader {
-	if protocol.Check(body[1:]) != nil {
+	if wire.Check(body[1:]) != nil {
 		return fieldReader{isBad: true}
 	}
-	f := fieldReader{cursor: protocol.NewCursor(body[1:])}
+	f := fieldReader{cursor: wire.NewCursor(body[1:])}
 	n, ok := f.cursor.Array()
 	f.remaining = n
 	f.isBad = !ok
@@ -146,9 +146,9 @@ func appendPong(dst []byte, seq uint64, state []byte) []byte {
 
 // appendHeartbeatFrame writes what appendFrame would, without an allocation.
 func appendHeartbeatFrame(dst []byte, kind byte, seq uint64, state []byte) []byte {
-	frame := protocol.AppendArray(append(dst, 0, 0, 0, 0, kind), 2)
-	frame = protocol.AppendUint(frame, seq)
-	frame = protocol.AppendBin(frame, state)
+	frame := wire.AppendArray(append(dst, 0, 0, 0, 0, kind), 2)
+	frame = wire.AppendUint(frame, seq)
+	frame = wire.AppendBin(frame, state)
 	return finishFrame(frame, len(dst))
 }
 

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func (m *message) sectionName() string {
@@ -34,7 +34,7 @@ func (k *outcomeChunk) writeSection(c *state.Change, senderKey string) {
 }
 
 func (p *Endpoint) writeMaxExpiredNumberSection(c *state.Change) {
-	c.Put(state.ExpiredNumberSection, protocol.AppendUint(nil, p.maxExpiredNumber))
+	c.Put(state.ExpiredNumberSection, wire.AppendUint(nil, p.maxExpiredNumber))
 }
 
 // Record adds the Endpoint's whole persistent state to c: its queued and parked messages, and what it has executed for each sender.
@@ -67,7 +67,7 @@ func (p *Endpoint) Record(c *state.Change) {
 // number of corrupt sections, which are lost.
 func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 	loaded := Endpoint{}
-	cur := protocol.NewCursor(sections[state.ExpiredNumberSection])
+	cur := wire.NewCursor(sections[state.ExpiredNumberSection])
 	loaded.maxExpiredNumber, _ = cur.Uint()
 
 	var messages []message

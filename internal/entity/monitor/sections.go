@@ -9,7 +9,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func sectionOf(ref uint64) string { return state.WatchPrefix + strconv.FormatUint(ref, 36) }
@@ -19,7 +19,7 @@ func (w *watch) writeSection(c *state.Change) {
 }
 
 func (s *Set) writeIncarnationSection(c *state.Change) {
-	c.Put(state.IncarnationSection, protocol.AppendUint(nil, s.incarnation))
+	c.Put(state.IncarnationSection, wire.AppendUint(nil, s.incarnation))
 }
 
 // Record adds all watches and the incarnation number to a change.
@@ -66,7 +66,7 @@ func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	}
 
 	slices.SortFunc(loaded.watches, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
-	life := protocol.NewCursor(sections[state.IncarnationSection])
+	life := wire.NewCursor(sections[state.IncarnationSection])
 	loaded.incarnation, _ = life.Uint()
 	loaded.watchers, _ = envelope.Items[watcher](sections[state.WatchersSection]) // a lost watcher asks again
 

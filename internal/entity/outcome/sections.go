@@ -10,7 +10,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func sectionName(callerKey string, name Name) string {
@@ -19,13 +19,13 @@ func sectionName(callerKey string, name Name) string {
 
 func putSection(c *state.Change, callerKey string, n *Note) {
 	var buffer [128]byte
-	b := protocol.AppendUint(buffer[:0], uint64(n.Phase))
-	b = protocol.AppendUint(b, n.Fingerprint)
-	b = protocol.AppendUint(b, n.Attempt)
-	b = protocol.AppendBool(b, n.IsDurable)
+	b := wire.AppendUint(buffer[:0], uint64(n.Phase))
+	b = wire.AppendUint(b, n.Fingerprint)
+	b = wire.AppendUint(b, n.Attempt)
+	b = wire.AppendBool(b, n.IsDurable)
 	if n.Phase != Running {
-		b = protocol.AppendStr(b, string(n.Answer.Code))
-		b = protocol.AppendBin(b, envelope.AnswerPayload(n.Answer))
+		b = wire.AppendStr(b, string(n.Answer.Code))
+		b = wire.AppendBin(b, envelope.AnswerPayload(n.Answer))
 	}
 	c.Put(sectionName(callerKey, n.Name), b)
 }
@@ -73,7 +73,7 @@ func parseNote(name string, b []byte) (callerKey string, n *Note) {
 		return "", nil
 	}
 
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	phase, hasPhase := c.Uint()
 	fingerprint, _ := c.Uint()
 	attempt, _ := c.Uint()

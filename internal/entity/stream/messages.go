@@ -5,7 +5,7 @@ import (
 
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Source creates a room's messages to its relays. Each join or push needs a message, so the messages use the envelope's own fields and need
@@ -81,9 +81,9 @@ type MemberConns map[string]uint64
 // MarshalMsgpack implements msgpack.Marshaler. Reflection would allocate twice for each member, while a room that was taken over waits.
 func (m MemberConns) MarshalMsgpack() ([]byte, error) {
 	const usualEntryBytes = 24
-	b := protocol.AppendMap(make([]byte, 0, usualEntryBytes*len(m)), len(m))
+	b := wire.AppendMap(make([]byte, 0, usualEntryBytes*len(m)), len(m))
 	for name, conn := range sched.Range(m) {
-		b = protocol.AppendUint(protocol.AppendStr(b, name), conn)
+		b = wire.AppendUint(wire.AppendStr(b, name), conn)
 	}
 	return b, nil
 }

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Change receives the updates to the sections in which a stream is stored in an entity's state. state.Change implements it.
@@ -24,7 +24,7 @@ func (s *Stream) Push(c Change, frame []byte) {
 	for ; first < s.First() && first < s.offset; first++ {
 		c.Delete(pushSectionName(first))
 	}
-	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
+	c.Put(state.OffsetSection, wire.AppendUint(nil, s.offset))
 }
 
 // Record adds the whole stream to a change.
@@ -32,7 +32,7 @@ func (s *Stream) Record(c Change) {
 	if s.Offset() == 0 {
 		return
 	}
-	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
+	c.Put(state.OffsetSection, wire.AppendUint(nil, s.offset))
 	for i, f := range s.frames {
 		c.Put(pushSectionName(s.First()+uint64(i)), f)
 	}
@@ -51,7 +51,7 @@ func (s *Stream) ClearHistory(c Change) {
 func (s *Stream) Skip(c Change) {
 	s.ClearHistory(c)
 	s.offset++
-	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
+	c.Put(state.OffsetSection, wire.AppendUint(nil, s.offset))
 }
 
 // Trim drops the oldest pushes until the history has at most the given number of bytes.
@@ -64,7 +64,7 @@ func (s *Stream) Trim(c Change, bytes int) {
 
 // Load restores the stream from an entity's state. If a push is missing, the history begins after it.
 func (s *Stream) Load(sections map[string][]byte) {
-	c := protocol.NewCursor(sections[state.OffsetSection])
+	c := wire.NewCursor(sections[state.OffsetSection])
 	offset, _ := c.Uint()
 	var frames [][]byte
 	for at := offset; at > 0 && !MaxPushes.IsReached(len(frames)); at-- {

@@ -9,11 +9,11 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func pushOfClass(offset uint64, class part.Class) *envelope.Envelope {
-	e := stream.Source{Topic: topic}.Push(offset, protocol.AppendPush(nil, topic, offset, "said", nil))
+	e := stream.Source{Topic: topic}.Push(offset, wire.AppendPush(nil, topic, offset, "said", nil))
 	e.Class = class
 	return &e
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestFanout_OneWriteForCrowd(t *testing.T) {
@@ -65,7 +65,7 @@ func TestFanout_LargeRoomUsesSeveralCores(t *testing.T) {
 		}
 
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0",
-			Payload: protocol.AppendPush(nil, topic, 0, "joined", nil)})
+			Payload: wire.AppendPush(nil, topic, 0, "joined", nil)})
 		batch.push(2)
 		close(slow)
 		synctest.Wait()

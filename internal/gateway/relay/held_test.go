@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // hold attaches Ann's socket with a stream that waits for the topic's state.
@@ -24,7 +24,7 @@ func TestHeldStream_DeliversAnnouncements(t *testing.T) {
 		batch.hold(ann, 4, nil)
 		for _, offset := range []uint64{0, 5, 0, 6} {
 			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: offset,
-				Payload: protocol.AppendPush(nil, topic, offset, "joined", nil)})
+				Payload: wire.AppendPush(nil, topic, offset, "joined", nil)})
 		}
 		ann.want()
 		batch.relays.ReleaseStream(1, topic, 5)
@@ -35,7 +35,7 @@ func TestHeldStream_DeliversAnnouncements(t *testing.T) {
 // A roll call removes a member whose replay is still held back. The next Attach replays the same pushes.
 func TestReplay_HeldDoesNotCountAsSent(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
-		ann, replay := &socket{t: t}, protocol.AppendPush(nil, topic, 5, "said", nil)
+		ann, replay := &socket{t: t}, wire.AppendPush(nil, topic, 5, "said", nil)
 		batch.hold(ann, 5, replay)
 		batch.roll(0, "", "", map[string]uint64{"bob": 2})
 		batch.hold(ann, 5, replay)

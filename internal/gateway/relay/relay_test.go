@@ -19,6 +19,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -36,7 +37,7 @@ func offsets(t *testing.T, frames []byte) (out []uint64) {
 	t.Helper()
 	for len(frames) > 0 {
 		n := 4 + int(binary.BigEndian.Uint32(frames))
-		p, ok := protocol.ParsePush(frames[4:n])
+		p, ok := wire.ParsePush(frames[4:n])
 		if !ok {
 			t.Fatal("the frame is not PUSH")
 		}
@@ -182,7 +183,7 @@ func (batch *gate) attach(name string, conn, from uint64, replay ...uint64) *soc
 
 	var b []byte
 	for _, n := range replay {
-		b = protocol.AppendPush(b, topic, n, "said", nil)
+		b = wire.AppendPush(b, topic, n, "said", nil)
 	}
 
 	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: conn, From: name, Offset: from, Payload: b})
@@ -197,7 +198,7 @@ func (batch *gate) stall() (resume func()) {
 	batch.sockets[9] = s
 	batch.mu.Unlock()
 
-	replay := protocol.AppendPush(nil, topic, 0, "said", nil)
+	replay := wire.AppendPush(nil, topic, 0, "said", nil)
 	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve", Payload: replay})
 	synctest.Wait()
 	if !s.paused.Load() {
@@ -209,7 +210,7 @@ func (batch *gate) stall() (resume func()) {
 func (batch *gate) push(list ...uint64) {
 	for _, n := range list {
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n,
-			Payload: protocol.AppendPush(nil, topic, n, "said", nil)})
+			Payload: wire.AppendPush(nil, topic, n, "said", nil)})
 	}
 	synctest.Wait()
 }
@@ -276,7 +277,7 @@ func TestMarks_MatchPushPositions(t *testing.T) {
 		bob := batch.attach("bob", 2, 0)
 		resume := batch.stall()
 
-		frame := func(n uint64, event string) []byte { return protocol.AppendPush(nil, topic, n, event, nil) }
+		frame := func(n uint64, event string) []byte { return wire.AppendPush(nil, topic, n, event, nil) }
 		push := func(n uint64, except, event string, class part.Class, key string) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n, From: except, Payload: frame(n, event)}
 			e.SetClass(class, key)
@@ -327,9 +328,9 @@ func TestRelay_CoalescesWrites(t *testing.T) {
 		resume := batch.stall()
 
 		for n := range uint64(5) {
-			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)}
+			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: wire.AppendPush(nil, topic, n+1, "said", nil)}
 			batch.relays.Handle(&e)
-			e.Offset, e.From, e.Payload = 0, "ann", protocol.AppendPush(nil, topic, 0, "joined", nil)
+			e.Offset, e.From, e.Payload = 0, "ann", wire.AppendPush(nil, topic, 0, "joined", nil)
 			batch.relays.Handle(&e)
 		}
 
@@ -427,7 +428,7 @@ func TestRelay_Full(t *testing.T) {
 		const many = 5000
 		for n := range uint64(many) {
 			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1,
-				Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)})
+				Payload: wire.AppendPush(nil, topic, n+1, "said", nil)})
 		}
 		resume()
 		got, _ := ann.take()
@@ -443,7 +444,7 @@ func TestRelay_Full(t *testing.T) {
 func TestRelay_FullReportsLostPushWithoutOffset(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.attach("ann", 1, 0)
-		e := stream.Source{Topic: topic}.Announce(protocol.AppendPush(nil, topic, 0, "sync", nil), "")
+		e := stream.Source{Topic: topic}.Announce(wire.AppendPush(nil, topic, 0, "sync", nil), "")
 		e.SetReceivers("ann")
 		resume := batch.stall()
 		for range 20_000 {
@@ -481,7 +482,7 @@ func TestRelay_BacklogOfJoinsIsOneWrite(t *testing.T) {
 	for conn := range uint64(len(sockets)) {
 		name := fmt.Sprint("p", conn)
 		r.handleItem(&relayItem{env: room.Attach(name, conn, 0, nil, 0)})
-		r.handleItem(&relayItem{env: room.Announce(protocol.AppendPush(nil, topic, 0, "joined", nil), name)})
+		r.handleItem(&relayItem{env: room.Announce(wire.AppendPush(nil, topic, 0, "joined", nil), name)})
 	}
 	r.flushBatch()
 

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/resend"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // roll sends the relay a page of a roll call.
@@ -53,13 +53,13 @@ func TestRelay_RequestsMissingMembers(t *testing.T) {
 
 		batch.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5,
-			Payload: protocol.AppendPush(nil, topic, 5, "said", nil)})
+			Payload: wire.AppendPush(nil, topic, 5, "said", nil)})
 		ann.want()
 		bob.want(5)
 		zoe.want(5)
 		batch.roll(1, "mia", "", nil)
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 6,
-			Payload: protocol.AppendPush(nil, topic, 6, "said", nil)})
+			Payload: wire.AppendPush(nil, topic, 6, "said", nil)})
 		zoe.want()
 		bob.want(6)
 	})
@@ -86,7 +86,7 @@ func TestRelay_FollowsNewestOwner(t *testing.T) {
 		ann := batch.attach("ann", 1, 4)
 		push := func(term, offset uint64) {
 			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: term, Topic: topic, Offset: offset,
-				Payload: protocol.AppendPush(nil, topic, offset, "said", nil)})
+				Payload: wire.AppendPush(nil, topic, offset, "said", nil)})
 		}
 		push(2, 5)
 		push(1, 8)
@@ -159,7 +159,7 @@ func TestRelay_BatchesAttachesInJoinBurst(t *testing.T) {
 
 		home := stream.Source{Topic: topic, Term: 1}
 		batch.relays.Handle(home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4))
-		batch.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
+		batch.relays.Handle(new(home.Push(5, wire.AppendPush(nil, topic, 5, "said", nil))))
 		ann.want(5)
 		bob.want() // the reply to join comes first
 

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/internal/shard/resend"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -289,7 +290,7 @@ func (r *relayWorker) offsetAlreadySent(rl *topicRelay, member string, attach *e
 // last dropped push. The room may have sent them after its reply to join.
 func framesAfter(frames []byte, offset uint64) []byte {
 	for frame, rest := envelope.CutFrame(frames); offset > 0 && frame != nil; frame, rest = envelope.CutFrame(rest) {
-		f, ok := protocol.ParsePush(frame[protocol.LengthSize:])
+		f, ok := wire.ParsePush(frame[wire.LengthSize:])
 		if !ok || f.Offset > offset {
 			break
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -146,9 +147,9 @@ func (w *Session) runByeCommand(string) Step  { return Step{Kind: Bye} }
 // runHelloCommand logs in with a name or a token. They cannot be confused: a token is too long to be a valid name.
 func (w *Session) runHelloCommand(args string) Step {
 	opt := &w.commands.opt
-	h := protocol.Hello{V: protocol.Version, Name: args, HasName: true}
+	h := wire.Hello{V: protocol.Version, Name: args, HasName: true}
 	if isName := opt.AcceptsNames && len(args) <= protocol.MaxPlayer; opt.AcceptsTokens && !isName {
-		h = protocol.Hello{V: protocol.Version, Token: args, HasToken: true}
+		h = wire.Hello{V: protocol.Version, Token: args, HasToken: true}
 	} else if !protocol.ValidPlayer(args) {
 		return w.rejectLoginMistake(protocol.CodeBadName, "a name is 1 to 64 of A-Z a-z 0-9 _ . -")
 	}
@@ -156,7 +157,7 @@ func (w *Session) runHelloCommand(args string) Step {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pending = append(w.pending, pendingCommand{isHello: true})
-	return Step{Kind: Hello, Frame: protocol.AppendHello(nil, h)}
+	return Step{Kind: Hello, Frame: wire.AppendHello(nil, h)}
 }
 
 func (w *Session) runJoinCommand(args string) Step {
@@ -180,10 +181,10 @@ func (w *Session) runCallCommand(args string) Step {
 	payload := part.EmptyMap
 	text = strings.TrimSpace(text)
 	if text != "" {
-		if _, err := protocol.AppendFromJSON(nil, []byte(text)); err != nil {
+		if _, err := wire.AppendFromJSON(nil, []byte(text)); err != nil {
 			return usageError("call <topic> <event> [json]: invalid JSON")
 		}
-		payload = protocol.AppendTaggedJSON(nil, []byte(text))
+		payload = wire.AppendTaggedJSON(nil, []byte(text))
 	}
 	return w.startCall(pendingCommand{topic: topic, event: event}, payload)
 }
@@ -237,8 +238,8 @@ func (w *Session) startCall(q pendingCommand, payload part.Payload) Step {
 	}
 	w.pending = append(w.pending, q)
 
-	frame := protocol.AppendCall(nil, q.ref, q.topic, q.event, payload)
-	if len(frame)-protocol.LengthSize > protocol.MaxFrameIn {
+	frame := wire.AppendCall(nil, q.ref, q.topic, q.event, payload)
+	if len(frame)-wire.LengthSize > protocol.MaxFrameIn {
 		return Step{Kind: Close, Code: protocol.CodeFrameTooLarge, Text: "a command over the limit"}
 	}
 	return Step{Kind: Call, Frame: frame, Ref: q.ref}

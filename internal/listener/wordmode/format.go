@@ -7,12 +7,13 @@ import (
 	"unicode"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // formatOK returns the line for an ok reply.
 func formatOK(payload []byte) (string, error) {
-	b, err := protocol.AppendJSON([]byte("+ok "), payload)
+	b, err := wire.AppendJSON([]byte("+ok "), payload)
 	if err != nil {
 		return "", err
 	}
@@ -23,7 +24,7 @@ func formatOK(payload []byte) (string, error) {
 }
 
 // formatWelcome returns the reply to hello: the parts of WELCOME that interest a person.
-func formatWelcome(w protocol.Welcome) (string, error) {
+func formatWelcome(w wire.Welcome) (string, error) {
 	m := part.NewMap().Text("player", w.Player).Text("node", w.Node)
 	if w.Degraded {
 		m.Bool("degraded", true)
@@ -32,9 +33,9 @@ func formatWelcome(w protocol.Welcome) (string, error) {
 }
 
 // appendPushAsText appends the line for a push.
-func appendPushAsText(dst []byte, p protocol.Push) ([]byte, error) {
+func appendPushAsText(dst []byte, p wire.Push) ([]byte, error) {
 	topic := cmp.Or(string(p.Topic), emptyTopic)
-	text, err := protocol.AppendJSON([]byte("< "+topic+" "+string(p.Event)+" "), p.Payload)
+	text, err := wire.AppendJSON([]byte("< "+topic+" "+string(p.Event)+" "), p.Payload)
 	if err != nil {
 		return dst, err
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -113,18 +114,18 @@ func (w *Session) AppendFrame(dst, body []byte) ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if r, ok := protocol.ParseReply(body); ok {
+	if r, ok := wire.ParseReply(body); ok {
 		return w.appendReplyAsText(dst, r)
 	}
-	if p, ok := protocol.ParsePush(body); ok {
+	if p, ok := wire.ParsePush(body); ok {
 		w.cachePayload(cachedPayload{isPush: true, topic: string(p.Topic), event: string(p.Event), payload: p.Payload})
 		return appendPushAsText(dst, p)
 	}
-	if g, ok := protocol.ParseGoaway(body); ok {
+	if g, ok := wire.ParseGoaway(body); ok {
 		return append(append(dst, formatFailure(g.Code, g.Reason)...), '\n'), nil
 	}
 
-	welcome, ok := protocol.ParseWelcome(body)
+	welcome, ok := wire.ParseWelcome(body)
 	if i := slices.IndexFunc(w.pending, func(q pendingCommand) bool { return q.isHello }); ok && i >= 0 {
 		text, err := formatWelcome(welcome)
 		return w.appendAnswersInCommandOrder(dst, i, text), err
@@ -133,7 +134,7 @@ func (w *Session) AppendFrame(dst, body []byte) ([]byte, error) {
 }
 
 // appendReplyAsText appends the reply to a command when its turn has come.
-func (w *Session) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error) {
+func (w *Session) appendReplyAsText(dst []byte, r wire.Reply) ([]byte, error) {
 	i := slices.IndexFunc(w.pending, func(q pendingCommand) bool { return q.ref == r.Ref && q.ref != 0 && q.answer == "" })
 	if i < 0 {
 		return dst, nil // it has been answered already
@@ -153,7 +154,7 @@ func (w *Session) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error
 		w.topic = q.previousTopic
 	}
 
-	f, _ := protocol.ParseFailure(r.Payload)
+	f, _ := wire.ParseFailure(r.Payload)
 	return w.appendAnswersInCommandOrder(dst, i, formatFailure(r.Status, f.Message)), nil
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestSession_CacheIsBounded(t *testing.T) {
@@ -40,7 +40,7 @@ func TestSession_QueuedRepliesAreBounded(t *testing.T) {
 
 	answer := func(ref uint64, n int) []byte {
 		out, err := w.AppendFrame(nil,
-			protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
+			wire.AppendReply(nil, ref, wire.AppendStr(nil, strings.Repeat("x", n)))[wire.LengthSize:])
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Connection is a WELCOME that a player got.
@@ -39,7 +39,7 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 		}
 
 		for _, p := range bot.Pushes {
-			json, err := protocol.AppendJSON(nil, p.Payload)
+			json, err := wire.AppendJSON(nil, p.Payload)
 			if err != nil {
 				json = []byte(err.Error())
 			}

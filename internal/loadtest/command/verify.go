@@ -13,6 +13,7 @@ import (
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
+	"gamed/internal/wire"
 	"gamed/loadtest"
 	"gamed/protocol"
 )
@@ -74,8 +75,8 @@ func newVerifyScenario() Scenario {
 		}
 
 		for _, e := range byPlayer[p.Name] {
-			payload := client.Payload(protocol.AppendTaggedJSON(nil, e.Payload))
-			if err := p.Verify(ctx, e.Topic, e.Event, payload, client.Payload(protocol.AppendTaggedJSON(nil, e.Want))); err != nil {
+			payload := client.Payload(wire.AppendTaggedJSON(nil, e.Payload))
+			if err := p.Verify(ctx, e.Topic, e.Event, payload, client.Payload(wire.AppendTaggedJSON(nil, e.Want))); err != nil {
 				return err
 			}
 		}

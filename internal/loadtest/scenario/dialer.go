@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // disconnectMode is a way in which the test ends a connection.
@@ -91,10 +91,10 @@ func (b *breakableConn) Close() error { return b.close() }
 
 // Write drops the last bytes of a frame when the connection must end in a call.
 func (b *breakableConn) Write(p []byte) (int, error) {
-	if disconnectMode(b.pendingMode.Load()) != disconnectInCall || len(p) <= protocol.LengthSize {
+	if disconnectMode(b.pendingMode.Load()) != disconnectInCall || len(p) <= wire.LengthSize {
 		return b.Conn.Write(p)
 	}
-	n, err := b.Conn.Write(p[:len(p)-1-rand.IntN(protocol.LengthSize)])
+	n, err := b.Conn.Write(p[:len(p)-1-rand.IntN(wire.LengthSize)])
 	b.breakIfRequested(disconnectInCall)
 	if err == nil {
 		err = net.ErrClosed
@@ -106,7 +106,7 @@ func (b *breakableConn) Write(p []byte) (int, error) {
 func (b *breakableConn) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
 	for i := 0; i < n; {
-		if b.header < protocol.LengthSize {
+		if b.header < wire.LengthSize {
 			b.length = b.length<<8 | uint32(p[i])
 			b.rest = b.length
 			b.header++
@@ -115,7 +115,7 @@ func (b *breakableConn) Read(p []byte) (int, error) {
 		}
 
 		have := min(b.rest, uint32(n-i))
-		if b.rest == b.length && have > 2 && protocol.Kind(p[i+1]) == protocol.KindReply && b.breakIfRequested(disconnectInAnswer) {
+		if b.rest == b.length && have > 2 && wire.Kind(p[i+1]) == wire.KindReply && b.breakIfRequested(disconnectInAnswer) {
 			return i + 2 + rand.IntN(int(have)-2), nil
 		}
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/loadtest/cluster"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // ends returns both ends of a connection that a playerDialer has dialled.
@@ -40,7 +40,7 @@ func ends(t *testing.T) (*playerDialer, *breakableConn, net.Conn) {
 // TestDialer_DisconnectsMidCall: the server must get all frames before the last one, and only a part of the last one.
 func TestDialer_DisconnectsMidCall(t *testing.T) {
 	l, c, server := ends(t)
-	first := protocol.AppendCall(nil, 1, "echo:", "e", nil)
+	first := wire.AppendCall(nil, 1, "echo:", "e", nil)
 	if _, err := c.Write(first); err != nil {
 		t.Fatal(err)
 	}
@@ -63,8 +63,8 @@ func TestDialer_DisconnectsMidCall(t *testing.T) {
 func TestDialer_DisconnectsMidReply(t *testing.T) {
 	for range 20 {
 		l, c, server := ends(t)
-		push := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, "hi"))
-		reply := protocol.AppendReply(nil, 1, protocol.AppendStr(nil, "ok"))
+		push := wire.AppendPush(nil, "chat:x", 1, "said", wire.AppendStr(nil, "hi"))
+		reply := wire.AppendReply(nil, 1, wire.AppendStr(nil, "ok"))
 		l.breakConnection(disconnectInAnswer)
 
 		text := append(append(append(bytes.Clone(push), push...), reply...), push...)
@@ -81,7 +81,7 @@ func TestDialer_DisconnectsMidReply(t *testing.T) {
 		}
 
 		got, err := io.ReadAll(c)
-		if n := len(got) + 3; err == nil || n <= 2*len(push)+protocol.LengthSize || n >= 2*len(push)+len(reply) {
+		if n := len(got) + 3; err == nil || n <= 2*len(push)+wire.LengthSize || n >= 2*len(push)+len(reply) {
 			t.Fatalf("client read %d bytes, want 2 pushes of %d and part of a reply of %d, then an error; got %v", n, len(push), len(reply), err)
 		}
 		if _, err := io.ReadAll(server); err == nil || l.disconnects[disconnectInAnswer].Load() != 1 {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // attack is something that a cheater repeats while a question is open.
@@ -61,7 +61,7 @@ func selectAttacks(names []string) ([]attack, error) {
 // repeatRef keeps sending duplicates of one call, all with the same ref. A gateway that tracked each duplicate would wait for replies that
 // never come.
 func (c *cheater) repeatRef(ctx context.Context) {
-	c.send(ctx, bytes.Repeat(protocol.AppendCall(nil, c.ref+1, c.topic, "stage", nil), pick(c, 2, 4, 30)))
+	c.send(ctx, bytes.Repeat(wire.AppendCall(nil, c.ref+1, c.topic, "stage", nil), pick(c, 2, 4, 30)))
 }
 
 // openExtraSocket logs in again while the old socket is open, with more calls behind HELLO than a node buffers.
@@ -102,7 +102,7 @@ func (c *cheater) stopReading(ctx context.Context) {
 		c.socket.isUnread.Store(true)
 	}
 	c.ref++
-	c.send(ctx, c.appendCall(protocol.AppendCall(nil, c.ref, "echo:", "say", padding), "stage", nil))
+	c.send(ctx, c.appendCall(wire.AppendCall(nil, c.ref, "echo:", "say", padding), "stage", nil))
 }
 
 // sendRandomFrame sends a call with an arbitrary ref, or a frame that breaks the protocol. It leaves out the host's events, because a
@@ -111,10 +111,10 @@ func (c *cheater) sendRandomFrame(ctx context.Context) {
 	c.ref++
 	ref := pick(c, 0, c.ref, c.random.Uint64N(c.ref))
 	event := pick(c, "join", "leave", "answer", "me", "best", "stage", "branch", "sync", "unknown")
-	frame := protocol.AppendCall(nil, ref, pick(c, c.topic, c.scenario.topic), event, pick(c, nil, nil, padding))
+	frame := wire.AppendCall(nil, ref, pick(c, c.topic, c.scenario.topic), event, pick(c, nil, nil, padding))
 
 	if c.random.IntN(10) == 0 {
-		frame = pick(c, frame[:len(frame)/2], protocol.AppendBye(nil), protocol.AppendPulse(nil, 0), c.helloFrame(""))
+		frame = pick(c, frame[:len(frame)/2], wire.AppendBye(nil), wire.AppendPulse(nil, 0), c.helloFrame(""))
 	}
 	c.send(ctx, frame)
 }

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -161,12 +162,12 @@ func (c *cheater) recordOutcome(ctx context.Context) error {
 
 func (c *cheater) appendCall(frames []byte, event string, payload []byte) []byte {
 	c.ref++
-	return protocol.AppendCall(frames, c.ref, c.topic, event, payload)
+	return wire.AppendCall(frames, c.ref, c.topic, event, payload)
 }
 
 func (c *cheater) helloFrame(session string) []byte {
 	o := c.ClientOptions()
-	return protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, Session: session,
+	return wire.AppendHello(nil, wire.Hello{V: protocol.Version, Session: session,
 		Name: o.Name, HasName: o.Name != "", Token: o.Token, HasToken: o.Token != ""})
 }
 
@@ -190,7 +191,7 @@ func (c *cheater) connect(ctx context.Context) {
 		return
 	}
 
-	c.socket.write(c.helloFrame(protocol.LastSession))
+	c.socket.write(c.helloFrame(wire.LastSession))
 	select {
 	case ref := <-c.socket.welcomeRef:
 		c.ref = max(c.ref, ref)
@@ -242,7 +243,7 @@ func (s *rawSocket) discardFrames() {
 		return
 	}
 	body, err := io.ReadAll(io.LimitReader(in, int64(length)))
-	welcome, isWelcome := protocol.ParseWelcome(body)
+	welcome, isWelcome := wire.ParseWelcome(body)
 	if err != nil || !isWelcome {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -89,7 +90,7 @@ func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Eff
 // mustFitInFrame fails the game's handler in the lead if its push is too large for a branch to send. Otherwise the branches would be stuck
 // at that log entry.
 func mustFitInFrame(location Location, e *part.Effect) {
-	if err := protocol.CheckPayload(e.Payload, len(location.branchTopic(Max))+len(e.Event)); err != nil {
+	if err := wire.CheckPayload(e.Payload, len(location.branchTopic(Max))+len(e.Event)); err != nil {
 		panic(fmt.Sprintf("game: cannot send %q (%d bytes): %v", e.Event, len(e.Payload), err))
 	}
 }

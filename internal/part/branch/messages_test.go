@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -23,7 +24,7 @@ func TestFormats_AreStable(t *testing.T) {
 			Sum: &roundSum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
 		encode(&chunkBatch{logPosition{1, "i", 2, nil}, 3, []chunk{{b, true}}, true, 0}),
 	} {
-		if text, err := protocol.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
+		if text, err := wire.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
 			t.Errorf("testdata/formats.jsonl is missing %s (%v)", text, err)
 		}
 	}

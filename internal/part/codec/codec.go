@@ -7,7 +7,7 @@ import (
 	"sync"
 	"unsafe"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Use says what a type is used for.
@@ -119,7 +119,7 @@ const (
 
 // reader reads one value.
 type reader struct {
-	protocol.Cursor
+	wire.Cursor
 	mode    Mode
 	unknown int // keys without a field so far
 }
@@ -140,7 +140,7 @@ func ReadAny(c *Codec, b []byte, v reflect.Value, mode Mode) (unknown int, err e
 }
 
 func (c *Codec) decodeAndValidate(b []byte, p unsafe.Pointer, mode Mode) (unknownKeys int, err error) {
-	cur := reader{Cursor: protocol.NewCursor(b), mode: mode}
+	cur := reader{Cursor: wire.NewCursor(b), mode: mode}
 	if len(b) > 0 && !cur.Nil() {
 		err = c.read(&cur, p)
 	} else {
@@ -150,7 +150,7 @@ func (c *Codec) decodeAndValidate(b []byte, p unsafe.Pointer, mode Mode) (unknow
 	switch {
 	case err != nil:
 	case len(cur.Rest()) > 0:
-		err = protocol.ErrTrailing
+		err = wire.ErrTrailing
 	case c.check != nil && mode != Unchecked:
 		err = c.check(p)
 	}

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 type color string
@@ -56,7 +56,7 @@ func forType[T any](t testing.TB, use Use) *Codec {
 
 func text(t *testing.T, b []byte) string {
 	t.Helper()
-	j, err := protocol.AppendJSON(nil, b)
+	j, err := wire.AppendJSON(nil, b)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +159,7 @@ func TestErrors_NameTheCause(t *testing.T) {
 		`{"amount":1,"player_ids":1}`:                                   "player_ids: want a list",
 		`[1]`:                                                           "want a map",
 	} {
-		b, err := protocol.AppendFromJSON(nil, []byte(json))
+		b, err := wire.AppendFromJSON(nil, []byte(json))
 		if err != nil {
 			t.Fatal(json, err)
 		}
@@ -176,11 +176,11 @@ func TestErrors_NameTheCause(t *testing.T) {
 	if read(forType[map[string]int](t, Message), []byte("\x81\xa1\xff\x01"), new(map[string]int)) == nil {
 		t.Error("Read accepted a key that is not UTF-8")
 	}
-	if read(forType[float64](t, Message), protocol.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
+	if read(forType[float64](t, Message), wire.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
 		t.Error("Read accepted infinity")
 	}
 
-	bad := protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(nil, 1), "note"), "\xff")
+	bad := wire.AppendStr(wire.AppendStr(wire.AppendMap(nil, 1), "note"), "\xff")
 	if err := read(c, bad, new(in)); err == nil || err.Error() != "note: want text in UTF-8" {
 		t.Errorf("Read of invalid UTF-8 = %v, want an error that names the field", err)
 	}
@@ -203,7 +203,7 @@ func TestState_AllowsNewFields(t *testing.T) {
 	}
 
 	var list []after
-	if err := read(forType[[]after](t, State), append(protocol.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
+	if err := read(forType[[]after](t, State), append(wire.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
 		t.Errorf("Read of a list = %+v, %v, want an initialized map in its element", list, err)
 	}
 }
@@ -241,7 +241,7 @@ func FuzzRead(base *testing.F) {
 	f.Add(Append(c, nil, &v))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var v all
-		if protocol.Check(b) == nil && read(c, b, &v) == nil {
+		if wire.Check(b) == nil && read(c, b, &v) == nil {
 			Append(c, nil, &v)
 		}
 	})
@@ -259,13 +259,13 @@ func TestRequiredAndOmittedFields(t *testing.T) {
 
 	for want, v := range map[string]order{`{"n":0}`: {}, `{"note":"a","n":1}`: {new("a"), 1}} {
 		b := Append(c, nil, &v)
-		if text, _ := protocol.AppendJSON(nil, b); string(text) != want || read(c, b, new(order)) != nil {
+		if text, _ := wire.AppendJSON(nil, b); string(text) != want || read(c, b, new(order)) != nil {
 			t.Errorf("Append = %s, want %s, which Read must accept", text, want)
 		}
 	}
 
 	for _, text := range []string{`null`, `{}`, `{"note":"a"}`, `{"n":null}`} {
-		b, _ := protocol.AppendFromJSON(nil, []byte(text))
+		b, _ := wire.AppendFromJSON(nil, []byte(text))
 		if err := read(c, b, new(order)); err == nil || err.Error() != "n: want a value" {
 			t.Errorf("Read(%s) = %v, want an error that n is required", text, err)
 		}
@@ -280,7 +280,7 @@ func TestOptionalFields_NeverRequired(t *testing.T) {
 		Reason string `msgpack:",optional"`
 	}
 	c := codecFor[grant](t, Message)
-	b, _ := protocol.AppendFromJSON(nil, []byte(`{"amount":1,"raeson":"refund"}`))
+	b, _ := wire.AppendFromJSON(nil, []byte(`{"amount":1,"raeson":"refund"}`))
 
 	for _, mode := range []Mode{Lenient, Public, Strict, Explicit} {
 		if unknown, err := Read(c, b, new(grant), mode); unknown != 1 || err != nil {

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 	"unsafe"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // sliceHeader is how Go stores a slice.
@@ -47,7 +47,7 @@ func (c *Codec) compileSlice(t reflect.Type, elem *Codec) {
 	size := t.Elem().Size()
 	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		s := (*sliceHeader)(p)
-		b = protocol.AppendArray(b, s.len)
+		b = wire.AppendArray(b, s.len)
 		for i := range s.len {
 			b = elem.write(b, unsafe.Add(s.data, uintptr(i)*size), c.incrementDepthOrPanic(depth))
 		}
@@ -73,7 +73,7 @@ func (c *Codec) compileArray(t reflect.Type, elem *Codec) {
 	size := t.Elem().Size()
 	n := t.Len()
 	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
-		b = protocol.AppendArray(b, n)
+		b = wire.AppendArray(b, n)
 		for i := range n {
 			b = elem.write(b, unsafe.Add(p, uintptr(i)*size), depth)
 		}
@@ -141,7 +141,7 @@ func (c *Codec) compilePointer(t reflect.Type, elem *Codec) {
 		if to := *(*unsafe.Pointer)(p); to != nil {
 			return elem.write(b, to, c.incrementDepthOrPanic(depth))
 		}
-		return protocol.AppendNil(b)
+		return wire.AppendNil(b)
 	}
 
 	c.read = func(cur *reader, p unsafe.Pointer) error {
@@ -171,7 +171,7 @@ func (m *compiler) compileInterface(c *Codec, t reflect.Type) error {
 	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		v := reflect.NewAt(t, p).Elem()
 		if v.IsNil() {
-			return protocol.AppendNil(b)
+			return wire.AppendNil(b)
 		}
 		e, err := For(v.Elem().Type(), m.use)
 		if err != nil {
@@ -251,7 +251,7 @@ func (m *compiler) compileKeys(mapType reflect.Type) (keyCodec, error) {
 			"Stored state, unlike a message, may also use a key type with a marshaler", mapType)
 	}
 	return keyCodec{
-		write: func(b []byte, key reflect.Value) []byte { return protocol.AppendStr(b, own.marshalText(key.Addr())) },
+		write: func(b []byte, key reflect.Value) []byte { return wire.AppendStr(b, own.marshalText(key.Addr())) },
 		parse: func(key reflect.Value, s string) bool { return own.unmarshalText(key.Addr(), []byte(s)) == nil },
 	}, nil
 }
@@ -275,16 +275,16 @@ func parseKey(key reflect.Value, s string) bool {
 func appendKey(b []byte, key reflect.Value) []byte {
 	switch {
 	case key.Kind() == reflect.String:
-		return protocol.AppendStr(b, key.String())
+		return wire.AppendStr(b, key.String())
 	case key.CanInt():
-		return protocol.AppendStr(b, strconv.FormatInt(key.Int(), 10))
+		return wire.AppendStr(b, strconv.FormatInt(key.Int(), 10))
 	}
-	return protocol.AppendStr(b, strconv.FormatUint(key.Uint(), 10))
+	return wire.AppendStr(b, strconv.FormatUint(key.Uint(), 10))
 }
 
 // appendMap writes the pairs in iteration order, and then sorts their bytes. That needs no list of keys.
 func appendMap(b []byte, v reflect.Value, keys keyCodec, elem *Codec, depth int) []byte {
-	b = protocol.AppendMap(b, v.Len())
+	b = wire.AppendMap(b, v.Len())
 	if v.Len() == 0 {
 		return b
 	}

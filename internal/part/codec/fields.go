@@ -10,7 +10,7 @@ import (
 	"unicode"
 	"unsafe"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // field is a field of a struct.
@@ -89,7 +89,7 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 				keys--
 			}
 		}
-		b = protocol.AppendMap(b, keys)
+		b = wire.AppendMap(b, keys)
 		for i := range list {
 			if f := &list[i]; !f.isOmittedAsEmpty(p) {
 				b = f.write(append(b, f.key...), unsafe.Add(p, f.offset), depth)
@@ -188,7 +188,7 @@ func (m *compiler) compileField(f reflect.StructField, tag fieldTags) (next fiel
 	}
 
 	isPointer := f.Type.Kind() == reflect.Pointer
-	next.key = protocol.AppendStr(nil, next.name)
+	next.key = wire.AppendStr(nil, next.name)
 	if tag.option == "omitempty" && (isPointer || m.use != State) { // without zeros, Merge would take a saved 0 for an unknown field
 		next.isEmpty = isEmptyFunc(f.Type)
 	}
@@ -222,14 +222,14 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 	for range n {
 		key, isText := cur.Text()
 		if !isText && !cur.Skip() {
-			return protocol.ErrTruncated
+			return wire.ErrTruncated
 		}
 
 		i := c.fieldIndex(key, next)
 		if i < 0 || c.fields[i].isHidden && cur.mode == Public {
 			value, ok := cur.Raw()
 			if !ok {
-				return protocol.ErrTruncated
+				return wire.ErrTruncated
 			}
 			if owner := c.embeddedOwnerOf(key); owner >= 0 {
 				if flattened == nil {

@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"unsafe"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // A type needs both a marshaler and its unmarshaler to be stored with them.
@@ -82,11 +82,11 @@ func (m *compiler) compileMarshaled(c *Codec, t reflect.Type) {
 	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		switch v := reflect.NewAt(t, p); {
 		case v.Elem().IsZero():
-			return protocol.AppendMap(b, 0)
+			return wire.AppendMap(b, 0)
 		case own.hasBinary:
-			return protocol.AppendBin(b, own.marshalBinary(v))
+			return wire.AppendBin(b, own.marshalBinary(v))
 		default:
-			return protocol.AppendStr(b, own.marshalText(v))
+			return wire.AppendStr(b, own.marshalText(v))
 		}
 	}
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Merge preserves unknown fields. It copies the keys that this version of a game does not know from a saved value to the next one.
@@ -35,7 +35,7 @@ func Merge(dst, saved, known, next []byte) []byte {
 	knownItems := itemsOf(known)
 	nextItems := itemsOf(next)
 	if nextItems != nil && len(savedItems) == len(knownItems) {
-		dst = protocol.AppendArray(dst, len(nextItems))
+		dst = wire.AppendArray(dst, len(nextItems))
 		for i, from := range matchItems(knownItems, nextItems) {
 			if from < 0 {
 				dst = append(dst, nextItems[i]...)
@@ -56,7 +56,7 @@ type pair struct {
 
 // pairsOf returns nil if b is not a map.
 func pairsOf(b []byte) []pair {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	n, ok := c.Map()
 	if !ok {
 		return nil
@@ -72,16 +72,16 @@ func pairsOf(b []byte) []pair {
 }
 
 func appendPairs(dst []byte, pairs []pair) []byte {
-	dst = protocol.AppendMap(dst, len(pairs))
+	dst = wire.AppendMap(dst, len(pairs))
 	for _, p := range pairs {
-		dst = append(protocol.AppendStr(dst, p.key), p.value...)
+		dst = append(wire.AppendStr(dst, p.key), p.value...)
 	}
 	return dst
 }
 
 // itemsOf returns nil if b is not a list.
 func itemsOf(b []byte) (items [][]byte) {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	n, ok := c.Array()
 	if ok {
 		items = make([][]byte, n)
@@ -172,7 +172,7 @@ func identityValue(item []byte) []byte { return identityField(item).value }
 // mayBeSameItem reports whether an item may be the one that had its index before.
 func mayBeSameItem(before, after []byte) bool {
 	label := identityField(after)
-	_, isText := new(protocol.NewCursor(label.value)).Text()
+	_, isText := new(wire.NewCursor(label.value)).Text()
 	isName := isText || strings.HasSuffix("_"+label.key, "_id")
 	return !isName || bytes.Equal(identityValue(before), label.value)
 }
@@ -183,22 +183,22 @@ const versionKey = ".version"
 
 // InsertVersion adds the number of its version to the saved struct at b[start:], in place.
 func InsertVersion(b []byte, start, version int) []byte {
-	cursor := protocol.NewCursor(b[start:])
+	cursor := wire.NewCursor(b[start:])
 	fields, _ := cursor.Map()
 	var buffer [32]byte
-	header := protocol.AppendInt(protocol.AppendStr(protocol.AppendMap(buffer[:0], fields+1), versionKey), int64(version))
+	header := wire.AppendInt(wire.AppendStr(wire.AppendMap(buffer[:0], fields+1), versionKey), int64(version))
 	return slices.Replace(b, start, len(b)-len(cursor.Rest()), header...)
 }
 
 // CutVersion undoes InsertVersion. A value without a number has the version 1.
 func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
-	cur := protocol.NewCursor(b)
+	cur := wire.NewCursor(b)
 	fields, isMap := cur.Map()
 	if key, _ := cur.Text(); !isMap || string(key) != versionKey || c.typ.Kind() != reflect.Struct {
 		return b, 1
 	}
 	n, _ := cur.Int()
-	return append(protocol.AppendMap(nil, fields-1), cur.Rest()...), int(n)
+	return append(wire.AppendMap(nil, fields-1), cur.Rest()...), int(n)
 }
 
 // WithoutChanged returns the saved struct b without the fields that were removed or changed their type between the codecs old and c.

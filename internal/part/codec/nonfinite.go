@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // onNonFinite is nil in production, because the search reads each message a second time.
@@ -22,7 +22,7 @@ func (c *Codec) reportNonFinite(b []byte, start int) []byte {
 		return b
 	}
 
-	cur := protocol.NewCursor(b[start:])
+	cur := wire.NewCursor(b[start:])
 	if path, isFound := findNonFinite(&cur); isFound {
 		(*report)(c.typ.String(), strings.TrimPrefix(path, "."))
 	}
@@ -30,7 +30,7 @@ func (c *Codec) reportNonFinite(b []byte, start int) []byte {
 }
 
 // findNonFinite reads one value, and returns the path of its first NaN or infinity, such as ".balls[2].x".
-func findNonFinite(cur *protocol.Cursor) (path string, isFound bool) {
+func findNonFinite(cur *wire.Cursor) (path string, isFound bool) {
 	if n, ok := cur.Array(); ok {
 		for i := range n {
 			if path, isFound := findNonFinite(cur); isFound {

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"time"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // FormatTimes returns a saved value of type t with its times as RFC 3339 strings, for people to read. Data that is not one msgpack value is
@@ -13,7 +13,7 @@ import (
 // t is nil if the type is unknown, as for the rows of a table. A time is then recognized by its form, if it is in this century and has
 // a fraction of a millisecond, as almost all readings of a clock have.
 func FormatTimes(t reflect.Type, saved []byte) []byte {
-	whole := protocol.NewCursor(saved)
+	whole := wire.NewCursor(saved)
 	if !whole.Skip() || len(whole.Rest()) > 0 {
 		return saved
 	}
@@ -25,12 +25,12 @@ func appendFormatted(dst []byte, t reflect.Type, value []byte) []byte {
 		t = t.Elem()
 	}
 	if at, ok := savedTime(t, value); ok {
-		return protocol.AppendStr(dst, at.UTC().Format(time.RFC3339Nano))
+		return wire.AppendStr(dst, at.UTC().Format(time.RFC3339Nano))
 	}
 
-	c := protocol.NewCursor(value)
+	c := wire.NewCursor(value)
 	if count, isMap := c.Map(); isMap {
-		dst = protocol.AppendMap(dst, count)
+		dst = wire.AppendMap(dst, count)
 		for range count {
 			key, _ := c.Raw()
 			element, _ := c.Raw()
@@ -39,7 +39,7 @@ func appendFormatted(dst []byte, t reflect.Type, value []byte) []byte {
 		return dst
 	}
 	if items := itemsOf(value); items != nil {
-		dst = protocol.AppendArray(dst, len(items))
+		dst = wire.AppendArray(dst, len(items))
 		for _, item := range items {
 			dst = appendFormatted(dst, elementType(t, nil), item)
 		}
@@ -49,7 +49,7 @@ func appendFormatted(dst []byte, t reflect.Type, value []byte) []byte {
 }
 
 func savedTime(t reflect.Type, value []byte) (_ time.Time, ok bool) {
-	ms, rest, ok := readMillis(&reader{Cursor: protocol.NewCursor(value)}, State)
+	ms, rest, ok := readMillis(&reader{Cursor: wire.NewCursor(value)}, State)
 	at := time.UnixMilli(ms).Add(rest)
 	if t != nil {
 		return at, ok && t == timeType

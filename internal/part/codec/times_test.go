@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestFormatTimes(t *testing.T) {
@@ -22,7 +22,7 @@ func TestFormatTimes(t *testing.T) {
 		typ: `{"at":["2030-01-02T00:00:00Z","2030-01-02T00:00:00.000001Z",null],"coins":1893542400000}`,
 		nil: `{"at":[1893542400000,"2030-01-02T00:00:00.000001Z",null],"coins":1893542400000}`,
 	} {
-		if got, err := protocol.AppendJSON(nil, FormatTimes(known, saved)); string(got) != want {
+		if got, err := wire.AppendJSON(nil, FormatTimes(known, saved)); string(got) != want {
 			t.Errorf("FormatTimes(%v) = %s, %v; want %s", known, got, err, want)
 		}
 	}

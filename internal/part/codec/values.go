@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 	"unsafe"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 var (
@@ -20,7 +20,7 @@ var (
 )
 
 func (c *Codec) compileBool() {
-	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBool(b, *(*bool)(p)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return wire.AppendBool(b, *(*bool)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Bool()
 		if !ok {
@@ -64,7 +64,7 @@ func storeInt(p unsafe.Pointer, size uintptr, v uint64) {
 
 func (c *Codec) compileInt(t reflect.Type) {
 	size := t.Size()
-	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendInt(b, loadInt(p, size)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return wire.AppendInt(b, loadInt(p, size)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Int()
 		if !ok {
@@ -80,7 +80,7 @@ func (c *Codec) compileInt(t reflect.Type) {
 
 func (c *Codec) compileUint(t reflect.Type) {
 	size := t.Size()
-	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendUint(b, loadUint(p, size)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return wire.AppendUint(b, loadUint(p, size)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Uint()
 		if !ok {
@@ -102,12 +102,12 @@ func (c *Codec) compileFloat(t reflect.Type, use Use) {
 	isFloat32 := t.Kind() == reflect.Float32
 	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		if isFloat32 && use != State { // all versions must save the same bytes, because Merge compares them
-			return protocol.AppendFloat32(b, *(*float32)(p))
+			return wire.AppendFloat32(b, *(*float32)(p))
 		}
 		if isFloat32 {
-			return protocol.AppendFloat(b, float64(*(*float32)(p)))
+			return wire.AppendFloat(b, float64(*(*float32)(p)))
 		}
-		return protocol.AppendFloat(b, *(*float64)(p))
+		return wire.AppendFloat(b, *(*float64)(p))
 	}
 
 	c.read = func(cur *reader, p unsafe.Pointer) error {
@@ -134,7 +134,7 @@ func (c *Codec) compileFloat(t reflect.Type, use Use) {
 }
 
 func (c *Codec) compileString(use Use) {
-	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendStr(b, *(*string)(p)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return wire.AppendStr(b, *(*string)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
@@ -151,7 +151,7 @@ func (c *Codec) compileString(use Use) {
 // compileBytes reads text as base64, because JSON clients get bytes in that form. Text that the game itself has written stays as it is:
 // the field was a string in an earlier version.
 func (c *Codec) compileBytes() {
-	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return wire.AppendBin(b, *(*[]byte)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		isBin := cur.isAtBin()
 		v, ok := cur.Text()
@@ -171,10 +171,10 @@ func (c *Codec) compileBytes() {
 
 // AppendRaw appends a value that is encoded already. An empty or malformed one becomes nil.
 func AppendRaw(b, value []byte) []byte {
-	if v, err := protocol.Normalize(value); err == nil && len(v) > 0 {
+	if v, err := wire.Normalize(value); err == nil && len(v) > 0 {
 		return append(b, v...)
 	}
-	return protocol.AppendNil(b)
+	return wire.AppendNil(b)
 }
 
 // module is the path of this module, with a slash at its end.
@@ -196,7 +196,7 @@ func (c *Codec) compileRawPayload() {
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Raw()
 		if !ok {
-			return protocol.ErrTruncated
+			return wire.ErrTruncated
 		}
 		*(*[]byte)(p) = append([]byte{}, v...)
 		return nil
@@ -209,7 +209,7 @@ func (c *Codec) compileTime(use Use) {
 		if t := (*time.Time)(p); !t.IsZero() {
 			return appendMillis(b, use, t.UnixMilli(), time.Duration(t.Nanosecond()))
 		}
-		return protocol.AppendNil(b)
+		return wire.AppendNil(b)
 	}
 
 	c.read = func(cur *reader, p unsafe.Pointer) error {
@@ -240,9 +240,9 @@ func (c *Codec) compileDuration(use Use) {
 // rejected call is rolled back by restoring the saved state, which would otherwise truncate a step of 1/60 s to 16 ms.
 func appendMillis(b []byte, use Use, ms int64, exact time.Duration) []byte {
 	if rest := exact % time.Millisecond; use == State && rest != 0 {
-		b = protocol.AppendInt(protocol.AppendArray(b, 2), int64(rest))
+		b = wire.AppendInt(wire.AppendArray(b, 2), int64(rest))
 	}
-	return protocol.AppendInt(b, ms)
+	return wire.AppendInt(b, ms)
 }
 
 func readMillis(cur *reader, use Use) (ms int64, rest time.Duration, ok bool) {

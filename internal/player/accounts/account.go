@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -57,12 +58,12 @@ func (b Ban) isSet() bool { return b.Reason != "" }
 
 func (b Ban) isInForce(now int64) bool { return b.isSet() && (b.Until == 0 || now < b.Until) }
 
-func (b Ban) goaway() protocol.Goaway {
+func (b Ban) goaway() wire.Goaway {
 	reason := b.Reason
 	if b.Until != 0 {
 		reason += " (until " + time.Unix(b.Until, 0).UTC().Format(time.RFC3339) + ")"
 	}
-	return protocol.Goaway{Code: protocol.CodeBanned, Reason: reason, RetryMS: -1}
+	return wire.Goaway{Code: protocol.CodeBanned, Reason: reason, RetryMS: -1}
 }
 
 // Token is what an account needs to know of a verified token. The zero value stands for an operator, or a login without authentication.
@@ -124,7 +125,7 @@ func (a *Account) AfterMessage(w *shard.Worker) {
 	a.continueErasure(w)
 	a.continueCommands(w)
 	if a.Link == Linked { // the link has made guest tokens invalid, but the account can resume the session
-		a.player.DisconnectGuest(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: tokenLinked.Text, RetryMS: 100})
+		a.player.DisconnectGuest(w, wire.Goaway{Code: protocol.CodeUnavailable, Reason: tokenLinked.Text, RetryMS: 100})
 	}
 }
 
@@ -185,18 +186,18 @@ func (a *Account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 	token := TokenOf(hello.Role, hello.Identity())
 	// A client library that reconnects by itself may have fetched a new token, but it still names its old session. If this player is an
 	// account that was linked to a guest, that session is the guest's.
-	isReconnect := hello.Session != "" && hello.Session != protocol.LastSession
+	isReconnect := hello.Session != "" && hello.Session != wire.LastSession
 
-	var goaway protocol.Goaway
+	var goaway wire.Goaway
 	switch invalid := a.CheckToken(token); {
 	case a.Ban.isSet():
 		goaway = a.Ban.goaway()
 	case invalid != nil:
-		goaway = protocol.Goaway{Code: invalid.Code, Reason: invalid.Text, RetryMS: -1}
+		goaway = wire.Goaway{Code: invalid.Code, Reason: invalid.Text, RetryMS: -1}
 	case isReconnect && a.Erasure != NotErased:
 		goaway = erasedGoaway
 	case !a.confirmAlias(hello.Alias()), a.Erasure.IsRunning():
-		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the player is being erased", RetryMS: 1000}
+		goaway = wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the player is being erased", RetryMS: 1000}
 	case a.Link == Alias:
 		a.redirectSocket(hello)
 		return true
@@ -210,7 +211,7 @@ func (a *Account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 	}
 
 	a.runtime.Outbox.ToNode(a.player.GatewayOf(*hello),
-		new(envelope.NewOut(hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
+		new(envelope.NewOut(hello.Conn, envelope.FlagClose, wire.AppendGoaway(nil, goaway))))
 	return true
 }
 

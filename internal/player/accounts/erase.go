@@ -9,6 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -34,7 +35,7 @@ var (
 	playerErased = part.Failed(protocol.CodeNotFound, -1, part.ErasedText)
 	beingErased  = part.Failed(protocol.CodeUnavailable, -1,
 		"the erasure has begun, and continues by itself: it waits for a game's message, task or OnClose")
-	erasedGoaway = protocol.Goaway{Code: protocol.CodeKicked, Reason: "the account was erased", RetryMS: -1}
+	erasedGoaway = wire.Goaway{Code: protocol.CodeKicked, Reason: "the account was erased", RetryMS: -1}
 )
 
 func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Answer {

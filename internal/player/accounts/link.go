@@ -7,6 +7,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -106,7 +107,7 @@ func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.A
 		return &accountInUse
 	}
 
-	goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: send hello again", RetryMS: 100}
+	goaway := wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: send hello again", RetryMS: 100}
 	a.player.CloseSession(w, goaway)
 	if !a.isEmpty() { // a game has stored something at the end of the session
 		return &accountInUse

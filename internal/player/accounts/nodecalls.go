@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -36,7 +37,7 @@ func ResultOf(reply part.Answer) (result Result) {
 // NewRenewal returns a node's call that retains a guest's state until the given time. A guest who was linked or erased replies bad_token.
 func NewRenewal(guest string, until time.Time) envelope.Envelope {
 	to := part.Address{Player: guest, Topic: entity.AccountTopic}
-	return envelope.NewNodeCall(to, renewEvent, protocol.AppendUint(nil, uint64(until.Unix())))
+	return envelope.NewNodeCall(to, renewEvent, wire.AppendUint(nil, uint64(until.Unix())))
 }
 
 // InterceptNodeCall handles a command or a renewal, and rejects a backend's ask to an erased player. It returns false for any other call.
@@ -50,7 +51,7 @@ func InterceptNodeCall(w *shard.Worker, p Player, e *envelope.Envelope) bool {
 	case isAsk:
 		return false
 	case e.Event == renewEvent:
-		payload := protocol.NewCursor(e.Payload)
+		payload := wire.NewCursor(e.Payload)
 		until, _ := payload.Uint()
 		r.ReplyToNode(e.Ref, *renew(p, time.Unix(int64(until), 0)))
 	case e.Event == commandEvent && envelope.Unmarshal(e.Payload, &c.Command) == nil:

@@ -9,7 +9,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Player is the player that an account belongs to. It takes envelopes by value, because a pointer would make the envelope of every message
@@ -36,7 +36,7 @@ type Player interface {
 	// GatewayOf returns the node that has sent a client's HELLO or frames.
 	GatewayOf(e envelope.Envelope) envelope.NodeID
 	DropPendingHellos()
-	CloseSession(w *shard.Worker, reason protocol.Goaway)
+	CloseSession(w *shard.Worker, reason wire.Goaway)
 	// DisconnectGuest closes the socket if it has logged in as a guest. The session stays.
-	DisconnectGuest(w *shard.Worker, reason protocol.Goaway)
+	DisconnectGuest(w *shard.Worker, reason wire.Goaway)
 }

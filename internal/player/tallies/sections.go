@@ -9,7 +9,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Record writes the sections of all contributions in c.
@@ -52,19 +52,19 @@ func (t *contribution) sectionName() string {
 // encode encodes total into the worker's scratch buffer: usedAt, the amount added to each slot, and the score with its
 // label if there is one.
 func (r *Recorder) encode(total *contribution) []byte {
-	b := protocol.AppendArray(protocol.AppendUint(r.local.Scratch[:0], total.usedAt), len(total.Slots))
+	b := wire.AppendArray(wire.AppendUint(r.local.Scratch[:0], total.usedAt), len(total.Slots))
 	for _, n := range total.Slots {
-		b = protocol.AppendInt(b, n)
+		b = wire.AppendInt(b, n)
 	}
 	if total.Score != nil {
-		b = protocol.AppendStr(protocol.AppendInt(b, int64(total.Score.Score)), total.Score.Label)
+		b = wire.AppendStr(wire.AppendInt(b, int64(total.Score.Score)), total.Score.Label)
 	}
 	r.local.Scratch = b
 	return b
 }
 
 func (t *contribution) decode(b []byte, player string) (ok bool) {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	if t.usedAt, ok = c.Uint(); !ok {
 		return false
 	}

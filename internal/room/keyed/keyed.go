@@ -15,7 +15,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/room/smallmap"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Set holds the tables of one room. It implements part.Entries. The zero value is empty. It is not safe for concurrent use.
@@ -196,7 +196,7 @@ func sectionName(name, key string) string { return state.EntryPrefix + name + "\
 
 func recordEntry(c *state.Change, name string, e *part.Entry) {
 	var buf [128]byte
-	c.Put(sectionName(name, e.Key), append(protocol.AppendInt(buf[:0], e.Score), e.Value...))
+	c.Put(sectionName(name, e.Key), append(wire.AppendInt(buf[:0], e.Score), e.Value...))
 }
 
 // Load reads the entries in a saved state, and retains their bytes. It returns how many were corrupt.
@@ -207,7 +207,7 @@ func (s *Set) Load(sections state.Sections) (damaged int) {
 			continue
 		}
 		name, key, hasKey := strings.Cut(id, "\x00")
-		c := protocol.NewCursor(b)
+		c := wire.NewCursor(b)
 		if score, ok := c.Int(); ok && hasKey {
 			s.setOrDeleteEntry(name, key, &part.Entry{Key: key, Score: score, Value: c.Rest()})
 		} else {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -14,13 +15,13 @@ import (
 // Calls are deduplicated by ref: a retry gets the cached reply. But a restarted client may reuse a ref for a different call. The cached
 // reply would then be wrong, and only the fingerprint detects that.
 func Fingerprint[T, E ~string | ~[]byte](topic T, event E, payload []byte) uint64 {
-	if json, tagged := protocol.TaggedJSON(payload); tagged {
-		payload, _ = protocol.AppendFromJSON(make([]byte, 0, len(json)), json) // the JSON was checked when the frame came
+	if json, tagged := wire.TaggedJSON(payload); tagged {
+		payload, _ = wire.AppendFromJSON(make([]byte, 0, len(json)), json) // the JSON was checked when the frame came
 	}
-	c := protocol.NewCursor(payload)
+	c := wire.NewCursor(payload)
 	h := mix(xxhash.Sum64String(string(topic)), xxhash.Sum64String(string(event)))
 	if c.Nil() || len(c.Rest()) == 0 { // games treat no payload like an empty map
-		c = protocol.NewCursor([]byte{0x80})
+		c = wire.NewCursor([]byte{0x80})
 	}
 	return max(mix(h, hashValue(&c, protocol.MaxDepth)), 1)
 }
@@ -39,7 +40,7 @@ const (
 
 // hashValue hashes the next value. depthLeft limits the recursion. Frames were checked for their depth when they came; other bytes were
 // not.
-func hashValue(c *protocol.Cursor, depthLeft int) uint64 {
+func hashValue(c *wire.Cursor, depthLeft int) uint64 {
 	if depthLeft == 0 {
 		return 0
 	}

@@ -3,18 +3,18 @@ package actor
 import (
 	"testing"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // The fingerprint of a call does not depend on its encoding. Different calls have different fingerprints.
 func TestFingerprint(t *testing.T) {
 	of := func(json string) uint64 {
-		b, err := protocol.AppendFromJSON(nil, []byte(json))
+		b, err := wire.AppendFromJSON(nil, []byte(json))
 		if err != nil {
 			t.Fatalf("AppendFromJSON(%s): %v", json, err)
 		}
 		h := Fingerprint("bank:", "deposit", b)
-		if text := Fingerprint([]byte("bank:"), []byte("deposit"), protocol.AppendTaggedJSON(nil, []byte(json))); text != h {
+		if text := Fingerprint([]byte("bank:"), []byte("deposit"), wire.AppendTaggedJSON(nil, []byte(json))); text != h {
 			t.Errorf("Fingerprint(%s) = %x as msgpack and %x as JSON, want equal", json, h, text)
 		}
 		return h

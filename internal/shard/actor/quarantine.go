@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/base/retry"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // An entity that panics MaxPanics times within PanicWindow goes into quarantine. Quarantines use exponential backoff, from firstQuarantine
@@ -68,16 +68,16 @@ func (q *Quarantine) Append(b []byte, now time.Time) []byte {
 	if q.CanForget(now) {
 		return b
 	}
-	b = protocol.AppendInt(protocol.AppendInt(b, q.duration.Milliseconds()), q.until.Sub(now).Milliseconds())
+	b = wire.AppendInt(wire.AppendInt(b, q.duration.Milliseconds()), q.until.Sub(now).Milliseconds())
 	for _, at := range q.panics {
-		b = protocol.AppendInt(b, now.Sub(at).Milliseconds())
+		b = wire.AppendInt(b, now.Sub(at).Milliseconds())
 	}
 	return b
 }
 
 // ParseQuarantine reads what Append wrote, up to the first malformed value.
 func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	next := func() (d time.Duration, ok bool) {
 		ms, ok := c.Int()
 		return time.Duration(ms) * time.Millisecond, ok
@@ -152,7 +152,7 @@ func (qs Quarantines) Append(b []byte, now time.Time) []byte {
 
 	for _, name := range slices.Sorted(maps.Keys(qs)) {
 		if encoded := qs[name].Append(nil, now); len(encoded) > 0 {
-			b = protocol.AppendBin(protocol.AppendStr(b, name), encoded)
+			b = wire.AppendBin(wire.AppendStr(b, name), encoded)
 		}
 	}
 	return b
@@ -161,7 +161,7 @@ func (qs Quarantines) Append(b []byte, now time.Time) []byte {
 // ParseQuarantines reads what Quarantines.Append wrote, and returns the remaining bytes.
 func ParseQuarantines(b []byte, now time.Time) (qs Quarantines, rest []byte) {
 	for {
-		c := protocol.NewCursor(b)
+		c := wire.NewCursor(b)
 		name, hasName := c.Text()
 		encoded, hasQuarantine := c.Text()
 		if !hasName || !hasQuarantine {

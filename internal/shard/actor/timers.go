@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 
 	"gamed/internal/cluster/clock"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Timers holds an entity's named timers. The zero value is empty. It belongs to one goroutine. An entity has only a few timers, so a plain
@@ -197,11 +197,11 @@ func (t *Timers) indexOfEarliest() int {
 // of a millisecond are rounded up: after a move a timer may fire late, but never early.
 func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
 	for _, e := range t.list {
-		dst = protocol.AppendStr(dst, e.Scope)
-		dst = protocol.AppendStr(dst, e.Name)
-		dst = protocol.AppendInt(dst, c.Of(e.At).Add(time.Millisecond-1).UnixMilli())
+		dst = wire.AppendStr(dst, e.Scope)
+		dst = wire.AppendStr(dst, e.Name)
+		dst = wire.AppendInt(dst, c.Of(e.At).Add(time.Millisecond-1).UnixMilli())
 		if e.Period > 0 {
-			dst = protocol.AppendInt(dst, int64(e.Period))
+			dst = wire.AppendInt(dst, int64(e.Period))
 		}
 	}
 	return dst
@@ -210,7 +210,7 @@ func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
 // ParseTimers reads what Append wrote. now is the current time on this machine; clusterClock converts it to the cluster's time. If the
 // bytes are corrupt, it returns the timers decoded so far.
 func ParseTimers(b []byte, now time.Time, clusterClock *clock.Clock) (t Timers) {
-	c := protocol.NewCursor(b)
+	c := wire.NewCursor(b)
 	for len(c.Rest()) > 0 {
 		scope, ok1 := c.Text()
 		name, ok2 := c.Text()

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 type timerKey struct{ scope, name string }
@@ -122,8 +122,8 @@ func TestTimers_UseMonotonicClock(t *testing.T) {
 
 func TestTimers_ExtremeTimesStayOrdered(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
-	b := protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(nil, ""), "far"), math.MaxInt64)
-	b = protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(b, ""), "past"), math.MinInt64)
+	b := wire.AppendInt(wire.AppendStr(wire.AppendStr(nil, ""), "far"), math.MaxInt64)
+	b = wire.AppendInt(wire.AppendStr(wire.AppendStr(b, ""), "past"), math.MinInt64)
 	timers := ParseTimers(b, now, nil)
 	if got, ok := timers.PopDue(now); !ok || got.Name != "past" {
 		t.Fatalf("PopDue = %v, %v; want the timer named past", got, ok)

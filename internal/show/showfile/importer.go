@@ -205,7 +205,7 @@ func (im *importer) drawFromBank() error {
 	return nil
 }
 
-// countValues counts the values of an encoded question, as protocol.Check does: the map, its keys and values, and the items of its lists.
+// countValues counts the values of an encoded question, as wire.Check does: the map, its keys and values, and the items of its lists.
 func countValues(q trivia.Question) int {
 	var fields map[string]game.Payload
 	_ = game.Encode(q).Decode(&fields) // it fails only for a question that is too large, and such a one is skipped

@@ -18,6 +18,7 @@ import (
 
 	"gamed/games/trivia"
 	"gamed/internal/config/textfile"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -153,7 +154,7 @@ func (im *importer) readFile(b []byte, ext string) error {
 // Check applies the server's rules to a show, and refuses one that is too large for one message.
 func Check(s trivia.Show) error {
 	p := s.Payload()
-	if len(p) > maxShowBytes || protocol.Check(p) != nil {
+	if len(p) > maxShowBytes || wire.Check(p) != nil {
 		return fmt.Errorf("%d questions in %d bytes are too many for one message: use fewer questions", len(s.Questions), len(p))
 	}
 	_, err := trivia.ReadShow(p)

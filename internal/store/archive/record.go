@@ -16,7 +16,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Line is the line of one entity.
@@ -82,9 +82,9 @@ func Readable(sections state.Sections) map[string]json.RawMessage {
 func Decode(stored []byte) (text json.RawMessage) {
 	var list []json.RawMessage
 	for b := stored; len(b) > 0; {
-		c := protocol.NewCursor(b)
+		c := wire.NewCursor(b)
 		value, ok := c.Raw()
-		text, err := protocol.AppendJSON(nil, value)
+		text, err := wire.AppendJSON(nil, value)
 		if !ok || err != nil || !json.Valid(text) { // a game may use any encoding
 			text, _ = json.Marshal(map[string][]byte{"base64": stored})
 			return text

@@ -1,6 +1,6 @@
 package state
 
-import "gamed/protocol"
+import "gamed/internal/wire"
 
 // Cutter splits a large change into pieces. Each piece is a change of its own, and they are applied in order. A section may be spread over
 // several. The change must not be modified while it is being cut.
@@ -20,7 +20,7 @@ func (cutter *Cutter) Next(dst []byte) (piece []byte, more bool) {
 	cutter.piece.Reset()
 	cutter.piece.Grow(min(cutter.size, len(cutter.rest)))
 	for len(cutter.rest) > 0 && cutter.piece.Len() < cutter.size {
-		c := protocol.NewCursor(cutter.rest)
+		c := wire.NewCursor(cutter.rest)
 		name, value, action, _ := readEdit(&c)
 		end := min(len(value), cutter.taken+cutter.size-cutter.piece.Len())
 		switch {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"gamed/internal/base/sched"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Packed is a compact form of a whole state that is long-lived and rarely read, as on a copy. The zero value is empty.
@@ -26,7 +26,7 @@ func Pack(s Sections) (p Packed) {
 		if len(p.pairs)+len(name)+len(value) > maxPacked {
 			return Packed{large: s}
 		}
-		p.pairs = protocol.AppendBin(protocol.AppendStr(p.pairs, name), value)
+		p.pairs = wire.AppendBin(wire.AppendStr(p.pairs, name), value)
 	}
 	return p
 }
@@ -49,7 +49,7 @@ func (p *Packed) Sections() Sections {
 		return p.large
 	}
 	s := Sections{}
-	for c := protocol.NewCursor(bytes.Clone(p.pairs)); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(bytes.Clone(p.pairs)); len(c.Rest()) > 0; {
 		name, value, _, _ := readEdit(&c)
 		s[string(name)] = value
 	}
@@ -67,7 +67,7 @@ func (p *Packed) Get(name string) []byte {
 
 // findSection returns where the pair of a section begins and ends. Without such a section, both are the end of the state.
 func (p *Packed) findSection(name string) (start, end int, value []byte) {
-	for c := protocol.NewCursor(p.pairs); start < len(p.pairs); start = end {
+	for c := wire.NewCursor(p.pairs); start < len(p.pairs); start = end {
 		found, _ := c.Text()
 		value, _ = c.Text()
 		end = len(p.pairs) - len(c.Rest())
@@ -94,7 +94,7 @@ func (p *Packed) Apply(change []byte) error {
 		return p.large.Apply(change)
 	}
 
-	c := protocol.NewCursor(change)
+	c := wire.NewCursor(change)
 	for c.Uint(); len(c.Rest()) > 0; {
 		rest := c.Rest()
 		name, _, action, _ := readEdit(&c)

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"math/bits"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // A patch is a delta that derives a section's new value from its old one. It is the checksum of the new value, and then a list of steps.
@@ -33,7 +33,7 @@ func (c *Change) Replace(name string, old, value []byte) {
 
 	if len(patch) < len(value)/2 {
 		c.patched = append(c.patched, c.pairs[c.patchedUpTo:start]...)
-		c.patched = protocol.AppendBin(protocol.AppendNil(protocol.AppendArray(protocol.AppendStr(c.patched, name), 2)), patch)
+		c.patched = wire.AppendBin(wire.AppendNil(wire.AppendArray(wire.AppendStr(c.patched, name), 2)), patch)
 		c.patchedUpTo = len(c.pairs)
 	}
 }
@@ -43,7 +43,7 @@ func (c *Change) HasPatches() bool { return c.patchedUpTo > 0 }
 
 // AppendPatched encodes the change with patches. Its receiver needs [Packed.Resolve].
 func (c *Change) AppendPatched(dst []byte) []byte {
-	return append(append(protocol.AppendUint(dst, uint64(c.count)), c.patched...), c.pairs[c.patchedUpTo:]...)
+	return append(append(wire.AppendUint(dst, uint64(c.count)), c.patched...), c.pairs[c.patchedUpTo:]...)
 }
 
 func appendPatch(dst, old, value []byte) []byte {
@@ -81,12 +81,12 @@ func appendPatch(dst, old, value []byte) []byte {
 			n++
 		}
 
-		dst = protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:i]), int64(from)), int64(n))
+		dst = wire.AppendInt(wire.AppendInt(wire.AppendBin(dst, value[covered:i]), int64(from)), int64(n))
 		shift = from - i
 		covered = i + n
 		i += n
 	}
-	return protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:]), 0), 0)
+	return wire.AppendInt(wire.AppendInt(wire.AppendBin(dst, value[covered:]), 0), 0)
 }
 
 const indexBits = 12
@@ -160,7 +160,7 @@ func appendPatchedValue(dst, old, patch []byte) (value []byte, ok bool) {
 	}
 
 	value = dst
-	for c := protocol.NewCursor(patch[crc32.Size:]); len(c.Rest()) > 0; {
+	for c := wire.NewCursor(patch[crc32.Size:]); len(c.Rest()) > 0; {
 		fresh, hasFresh := c.Text()
 		from, hasFrom := c.Uint()
 		n, hasLength := c.Uint()

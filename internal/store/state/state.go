@@ -16,7 +16,7 @@ import (
 	"unsafe"
 
 	"gamed/internal/base/sched"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // Sections is an entity's whole state: values by name.
@@ -59,13 +59,13 @@ func (c *Change) Empty() bool { return c.count == 0 }
 // Put sets a section. It copies name and value.
 func (c *Change) Put(name string, value []byte) {
 	c.count++
-	c.pairs = protocol.AppendBin(protocol.AppendStr(c.pairs, name), value)
+	c.pairs = wire.AppendBin(wire.AppendStr(c.pairs, name), value)
 }
 
 // Extend appends to a section. One that does not exist counts as empty.
 func (c *Change) Extend(name string, value []byte) {
 	c.count++
-	c.pairs = protocol.AppendBin(protocol.AppendArray(protocol.AppendStr(c.pairs, name), 1), value)
+	c.pairs = wire.AppendBin(wire.AppendArray(wire.AppendStr(c.pairs, name), 1), value)
 }
 
 // Grow makes room for n more bytes, so that the following calls need not allocate.
@@ -74,7 +74,7 @@ func (c *Change) Grow(n int) { c.pairs = slices.Grow(c.pairs, n) }
 // Delete removes a section.
 func (c *Change) Delete(name string) {
 	c.count++
-	c.pairs = protocol.AppendNil(protocol.AppendStr(c.pairs, name))
+	c.pairs = wire.AppendNil(wire.AppendStr(c.pairs, name))
 }
 
 // Len returns the length of the encoded change in bytes, without its header.
@@ -82,7 +82,7 @@ func (c *Change) Len() int { return len(c.pairs) }
 
 // AddEncoded adds the edits of an encoded change, which must be well formed.
 func (c *Change) AddEncoded(b []byte) {
-	cur := protocol.NewCursor(b)
+	cur := wire.NewCursor(b)
 	n, _ := cur.Uint()
 	c.count = c.count + int(n)
 	c.pairs = append(c.pairs, cur.Rest()...)
@@ -92,13 +92,13 @@ func (c *Change) AddEncoded(b []byte) {
 // extend nothing.
 func (c *Change) Compact() {
 	lastIndex := map[string]int{}
-	cur := protocol.NewCursor(c.pairs)
+	cur := wire.NewCursor(c.pairs)
 	for i := range c.count {
 		name, _, _, _ := readEdit(&cur)
 		lastIndex[string(name)] = i
 	}
 
-	cur = protocol.NewCursor(c.pairs)
+	cur = wire.NewCursor(c.pairs)
 	c.pairs = c.pairs[:0]
 	for i := range c.count {
 		rest := cur.Rest()
@@ -122,7 +122,7 @@ func (e Edit) Deletes() bool { return e.Action == Deletes }
 // Edits returns the net effect of a change that extends nothing: the last edit of each section, sorted by name.
 func (c *Change) Edits() []Edit {
 	edits := make([]Edit, c.count)
-	cur := protocol.NewCursor(c.pairs)
+	cur := wire.NewCursor(c.pairs)
 	for i := range edits {
 		name, value, action, _ := readEdit(&cur)
 		edits[i] = newEdit(name, value, action)
@@ -134,7 +134,7 @@ func (c *Change) Edits() []Edit {
 func NetEdits(changes [][]byte) ([]Edit, error) {
 	count := 0
 	for _, b := range changes {
-		c := protocol.NewCursor(b)
+		c := wire.NewCursor(b)
 		n, _ := c.Uint()
 		count += int(min(n, uint64(len(b))))
 	}
@@ -168,7 +168,7 @@ func AppendEdits(dst []byte, edits []Edit) []byte {
 		size += len(e.Name) + len(e.Value) + 2*maxHeaderBytes
 	}
 
-	c := Change{pairs: protocol.AppendUint(slices.Grow(dst, size), uint64(len(edits)))}
+	c := Change{pairs: wire.AppendUint(slices.Grow(dst, size), uint64(len(edits)))}
 	for _, e := range edits {
 		if e.Deletes() {
 			c.Delete(e.Name)
@@ -181,7 +181,7 @@ func AppendEdits(dst []byte, edits []Edit) []byte {
 
 // Append encodes the change.
 func (c *Change) Append(dst []byte) []byte {
-	return append(protocol.AppendUint(dst, uint64(c.count)), c.pairs...)
+	return append(wire.AppendUint(dst, uint64(c.count)), c.pairs...)
 }
 
 // Change returns the change that makes s from an empty state. Equal sections make the same change.
@@ -207,7 +207,7 @@ const maxHeaderBytes = 5
 // Sections returns the sections that a change sets. They alias the change, so it must not be reset while they are in use.
 func (c *Change) Sections() Sections {
 	s := make(Sections, c.count)
-	cur := protocol.NewCursor(c.pairs)
+	cur := wire.NewCursor(c.pairs)
 	for range c.count {
 		if name, value, action, ok := readEdit(&cur); ok && action == Puts {
 			s[string(name)] = value
@@ -253,7 +253,7 @@ const (
 )
 
 func forEachEdit(encoded []byte, each func(name, value []byte, action Action)) error {
-	c := protocol.NewCursor(encoded)
+	c := wire.NewCursor(encoded)
 	n, ok := c.Uint()
 	if !ok || n > uint64(len(encoded)) {
 		return ErrFormat
@@ -274,7 +274,7 @@ func forEachEdit(encoded []byte, each func(name, value []byte, action Action)) e
 }
 
 // readEdit reads one section of a change.
-func readEdit(c *protocol.Cursor) (name, value []byte, action Action, ok bool) {
+func readEdit(c *wire.Cursor) (name, value []byte, action Action, ok bool) {
 	if name, ok = c.Text(); !ok {
 		return nil, nil, 0, false
 	}

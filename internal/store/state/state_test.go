@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/testkit/tier"
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -112,8 +112,8 @@ func TestChange_IsReused(t *testing.T) {
 
 func TestChange_RejectsMalformed(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"nothing": nil, "a bomb": {0xdd, 0xff, 0xff, 0xff, 0xff}, "a count and no more": protocol.AppendUint(nil, 1<<63),
-		"a negative count": protocol.AppendInt(nil, -1), "a number for a name": {1, 1, 0xc0}, "a number for a value": {1, 0xa0, 1},
+		"nothing": nil, "a bomb": {0xdd, 0xff, 0xff, 0xff, 0xff}, "a count and no more": wire.AppendUint(nil, 1<<63),
+		"a negative count": wire.AppendInt(nil, -1), "a number for a name": {1, 1, 0xc0}, "a number for a value": {1, 0xa0, 1},
 		"bytes after it": {1, 0xa0, 0xc0, 0xc0}, "a value without end": {1, 0xa0, 0xc6, 0xff, 0xff, 0xff, 0xff},
 	} {
 		s := Sections{"a": {1}}

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/vmihailenco/msgpack/v5"
+
+	"gamed/protocol"
 )
 
 // golden is an example frame, used by the tests and by docs/reference/protocol-frames.md.
@@ -57,7 +59,7 @@ func goldens() []golden {
 		return AppendPush(nil, p.Topic, p.Offset, p.Event, p.Payload), ok
 	}
 	goaway := func(body []byte) ([]byte, bool) { g, ok := ParseGoaway(body); return AppendGoaway(nil, g), ok }
-	limits := Limits{Frame: MaxFrameIn, Rate: 60, Burst: 120, Outstanding: 64}
+	limits := Limits{Frame: protocol.MaxFrameIn, Rate: 60, Burst: 120, Outstanding: 64}
 	return []golden{
 		{"hello", AppendHello(nil, Hello{V: 1, HasName: true, Name: "ann"}), hello},
 		{"hello-token", AppendHello(nil, Hello{V: 1, HasToken: true, Token: "eyJhbGciOiJIUzI1NiJ9.e30.c2ln"}), hello},
@@ -74,8 +76,8 @@ func goldens() []golden {
 		{"reply", AppendReply(nil, 7, mustJSON(`{"balance":5}`)), reply},
 		{"reply-numbers", AppendReply(nil, 1<<63, mustJSON(`[18446744073709551615,-9223372036854775808,1.5,2.0,null,true]`)), reply},
 		{"reply-bytes", AppendReply(nil, 8, AppendBin(nil, []byte{0xfb, 0xff, 0x00, 0x01})), reply},
-		{"reply-error", AppendReplyError(nil, 8, CodeInvalid, "amount: want a whole number", -1), failed},
-		{"reply-retry", AppendReplyError(nil, 9, CodeUnavailable, "the owner does not answer", 250), failed},
+		{"reply-error", AppendReplyError(nil, 8, protocol.CodeInvalid, "amount: want a whole number", -1), failed},
+		{"reply-retry", AppendReplyError(nil, 9, protocol.CodeUnavailable, "the owner does not answer", 250), failed},
 		{"push", AppendPush(nil, "chat:lobby", 18, "said", mustJSON(`{"from":"bob","text":"hi there"}`)), push},
 		{"push-presence", AppendPush(nil, "chat:lobby", 0, "joined", mustJSON(`{"player":"carol"}`)), push},
 		{"push-own", AppendPush(nil, "", 3, "verdict", mustJSON(`{"topic":"trivia:friday","q":2,"correct":true,"alive":true}`)), push},
@@ -92,9 +94,9 @@ func goldens() []golden {
 			ms, ok := PongTime(body)
 			return AppendServerPong(nil, t, ms), ok
 		}},
-		{"goaway", AppendGoaway(nil, Goaway{Code: CodeDraining, Reason: "this node is being emptied", RetryMS: 400,
+		{"goaway", AppendGoaway(nil, Goaway{Code: protocol.CodeDraining, Reason: "this node is being emptied", RetryMS: 400,
 			Addrs: []string{"10.0.0.2:7300", "10.0.0.3:7300"}}), goaway},
-		{"goaway-end", AppendGoaway(nil, Goaway{Code: CodeBadFrame, Reason: "bytes after the frame", RetryMS: -1}), goaway},
+		{"goaway-end", AppendGoaway(nil, Goaway{Code: protocol.CodeBadFrame, Reason: "bytes after the frame", RetryMS: -1}), goaway},
 		{"bye", AppendBye(nil), func(body []byte) ([]byte, bool) { return AppendBye(nil), isBye(body) }},
 		{"pulse", AppendPulse(nil, 4000), func(body []byte) ([]byte, bool) {
 			withinMS, ok := ParsePulse(body)

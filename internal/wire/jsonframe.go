@@ -1,8 +1,10 @@
-package protocol
+package wire
 
 import (
 	"bytes"
 	"encoding/json"
+
+	"gamed/protocol"
 )
 
 // FrameFromJSON appends one JSON line (with or without its newline) as a binary frame, length included. The payload of a CALL becomes
@@ -68,7 +70,7 @@ func FrameToJSON(dst, body []byte) ([]byte, error) {
 	}
 
 	if reply, ok := ParseReply(body); ok {
-		frame := AppendReplyError(nil, reply.Ref, CodeInternal, "the answer has no JSON form", -1)
+		frame := AppendReplyError(nil, reply.Ref, protocol.CodeInternal, "the answer has no JSON form", -1)
 		out, err = AppendJSON(dst, frame[LengthSize:])
 	} else if push, ok := ParsePush(body); ok {
 		frame := AppendPush(nil, push.Topic, push.Offset, push.Event, nil)

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"gamed/protocol"
 )
 
 // Errors of JSON text, besides ErrDepth and ErrValues. The server rejects ErrNumber in a call's payload with invalid, and the others with
@@ -39,7 +41,7 @@ type jsonReader struct {
 
 func (r *jsonReader) appendAsMsgpack(dst, jsonText []byte) ([]byte, error) {
 	if !json.Valid(jsonText) {
-		if bytes.Count(jsonText, []byte("["))+bytes.Count(jsonText, []byte("{")) > MaxValues { // json.Valid gives up at 10,000 levels
+		if bytes.Count(jsonText, []byte("["))+bytes.Count(jsonText, []byte("{")) > protocol.MaxValues { // json.Valid gives up at 10,000 levels
 			return dst, ErrDepth
 		}
 		return dst, ErrJSON
@@ -74,7 +76,7 @@ func (r *jsonReader) consumeBytes(n int) (taken []byte) {
 // appendValue converts the next value, which is nested in depth arrays and objects.
 func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
 	r.values++
-	if r.values > MaxValues {
+	if r.values > protocol.MaxValues {
 		return nil, ErrValues
 	}
 
@@ -98,7 +100,7 @@ func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
 
 // appendArrayOrObject converts an array or object. Its header comes first, but is known last. Most headers have one byte.
 func (r *jsonReader) appendArrayOrObject(dst []byte, depth int) (_ []byte, err error) {
-	if depth == MaxDepth {
+	if depth == protocol.MaxDepth {
 		return nil, ErrDepth
 	}
 

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"encoding/base64"
@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"gamed/protocol"
 )
 
 // ErrKey means that a map's key is an array, a map or an ext. JSON allows only strings.
@@ -51,7 +53,7 @@ func appendJSON(dst []byte, c *Cursor, depth int, isKey bool) (_ []byte, err err
 	switch {
 	case isKey:
 		return dst, ErrKey
-	case depth == MaxDepth:
+	case depth == protocol.MaxDepth:
 		return dst, ErrDepth
 	}
 

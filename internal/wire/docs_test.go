@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"bytes"
@@ -8,10 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"gamed/protocol"
 )
 
 // docFiles are the documents with generated and checked parts.
-var docFiles = []string{"../docs/reference/protocol.md", "../docs/reference/protocol-frames.md", "../docs/reference/protocol-words.md"}
+var docFiles = []string{
+	"../../docs/reference/protocol.md", "../../docs/reference/protocol-frames.md", "../../docs/reference/protocol-words.md",
+}
 
 // block is a fenced block of a document.
 type block struct {
@@ -141,12 +145,12 @@ func TestDocs_ShowEveryGoldenFrame(t *testing.T) {
 
 func TestDocs_ShowLimits(t *testing.T) {
 	doc, _ := readDocs(t)
-	for _, n := range []int{MaxFrameIn, MaxFrameHello, MaxFrameOut, MaxValues} {
+	for _, n := range []int{protocol.MaxFrameIn, protocol.MaxFrameHello, protocol.MaxFrameOut, protocol.MaxValues} {
 		if s := fmt.Sprintf("%d,%03d", n/1000, n%1000); !strings.Contains(doc, s) {
 			t.Errorf("limit %s is missing from the docs", s)
 		}
 	}
-	if s := fmt.Sprintf("at most %d deep", MaxDepth); !strings.Contains(doc, s) {
+	if s := fmt.Sprintf("at most %d deep", protocol.MaxDepth); !strings.Contains(doc, s) {
 		t.Errorf("%q is not in the docs", s)
 	}
 }
@@ -209,7 +213,7 @@ func checkReplies(t *testing.T, text string, body []byte, called map[uint64]bool
 	t.Helper()
 	if c, ok := ParseCall(body); ok {
 		called[c.Ref] = true
-		if !ValidTopic(c.Topic) {
+		if !protocol.ValidTopic(c.Topic) {
 			t.Errorf("%s: invalid topic", text)
 		}
 	}
@@ -218,7 +222,7 @@ func checkReplies(t *testing.T, text string, body []byte, called map[uint64]bool
 		if !called[r.Ref] {
 			t.Errorf("%s: REPLY without a matching CALL", text)
 		}
-		if _, isFailure := ParseFailure(r.Payload); r.Status != CodeOK && (r.Status.Advice() == "" || !isFailure) {
+		if _, isFailure := ParseFailure(r.Payload); r.Status != protocol.CodeOK && (r.Status.Advice() == "" || !isFailure) {
 			t.Errorf("%s: unknown error code or malformed error payload", text)
 		}
 	}
@@ -250,13 +254,13 @@ func checkWords(t *testing.T, l sessionLine) {
 	case strings.HasPrefix(text, "+ok "):
 		payload = text[len("+ok "):]
 	case strings.HasPrefix(text, "-"):
-		if code, _, _ := strings.Cut(text[1:], " "); Code(code).Advice() == "" {
+		if code, _, _ := strings.Cut(text[1:], " "); protocol.Code(code).Advice() == "" {
 			t.Errorf("%s: unknown error code", text)
 		}
 		return
 	case strings.HasPrefix(text, "< "):
 		f := strings.SplitN(text, " ", 4)
-		if len(f) < 4 || !ValidTopic(f[1]) {
+		if len(f) < 4 || !protocol.ValidTopic(f[1]) {
 			t.Errorf("%s: malformed push", text)
 			return
 		}

@@ -1,6 +1,10 @@
-package protocol
+package wire
 
-import "testing"
+import (
+	"testing"
+
+	"gamed/protocol"
+)
 
 // benchCall returns a CALL of 85 bytes, with a typical game payload.
 func benchCall() []byte {
@@ -23,7 +27,7 @@ func BenchmarkCheck85(b *testing.B) {
 }
 
 func BenchmarkCheck4096Values(b *testing.B) {
-	body := wide(MaxValues)
+	body := wide(protocol.MaxValues)
 	b.SetBytes(int64(len(body)))
 	for b.Loop() {
 		if Check(body) != nil {

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/testkit/tier"
+	"gamed/protocol"
 )
 
 // nested returns n arrays inside each other. The innermost is empty.
@@ -242,18 +243,22 @@ func TestHotPath_DoesNotAllocate(t *testing.T) {
 	call, _ := ParseCall(body)
 	noAllocs(t, "AppendCall", func() { AppendCall(dst, call.Ref, call.Topic, call.Event, call.Payload) })
 	noAllocs(t, "AppendReply", func() { AppendReply(dst, call.Ref, call.Payload) })
-	noAllocs(t, "AppendReplyError", func() { AppendReplyError(dst, call.Ref, CodeBusy, "later", 100) })
+	noAllocs(t, "AppendReplyError", func() { AppendReplyError(dst, call.Ref, protocol.CodeBusy, "later", 100) })
 	noAllocs(t, "AppendPush", func() { AppendPush(dst, "trivia:friday", 7, call.Event, call.Payload) })
 	reply := AppendReply(nil, 1, call.Payload)[LengthSize:]
 	noAllocs(t, "ParseReply", func() { ParseReply(reply) })
-	failed := AppendReplyError(nil, 1, CodeUnavailable, "", -1)[LengthSize:]
+	failed := AppendReplyError(nil, 1, protocol.CodeUnavailable, "", -1)[LengthSize:]
 	noAllocs(t, "ParseReply of a code", func() { ParseReply(failed) })
 	push := AppendPush(nil, "trivia:friday", 7, "question", call.Payload)[LengthSize:]
 	noAllocs(t, "ParsePush", func() { ParsePush(push) })
 	noAllocs(t, "FrameToJSON", func() { FrameToJSON(dst, push) })
 	line := []byte(`[3,7,"trivia:friday","answer",{"q":3,"choice":1,"t":1.5}]`)
 	noAllocs(t, "FrameFromJSON", func() { FrameFromJSON(dst, line) })
-	noAllocs(t, "names", func() { ValidTopic(call.Topic); ValidPlayer(call.Event); SplitTopic(call.Topic) })
+	noAllocs(t, "names", func() {
+		protocol.ValidTopic(call.Topic)
+		protocol.ValidPlayer(call.Event)
+		protocol.SplitTopic(call.Topic)
+	})
 
 	if slices.Contains(call.Payload, 0xc1) {
 		t.Fatal("the test payload contains the invalid byte 0xc1")

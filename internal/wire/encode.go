@@ -1,8 +1,10 @@
-package protocol
+package wire
 
 import (
 	"bytes"
 	"encoding/binary"
+
+	"gamed/protocol"
 )
 
 // beginFrame reserves the bytes for a frame's length.
@@ -40,9 +42,9 @@ const defaultRetryMS = 250
 
 // AppendReplyError appends a REPLY frame that says why a call failed. The frame contains retry_ms only when the code is of class retry.
 // So clients can retry correctly without a table of codes. retryMS below 0 means the default.
-func AppendReplyError(dst []byte, ref uint64, code Code, message string, retryMS int64) []byte {
+func AppendReplyError(dst []byte, ref uint64, code protocol.Code, message string, retryMS int64) []byte {
 	switch {
-	case code.Class() != ClassRetry:
+	case code.Class() != protocol.ClassRetry:
 		retryMS = -1
 	case retryMS < 0:
 		retryMS = defaultRetryMS
@@ -224,7 +226,7 @@ func appendTextsField(dst []byte, key string, texts []string) []byte {
 // AppendGoaway appends a GOAWAY frame with all its keys. If the code is not of class retry, retry_ms is −1: do not reconnect.
 func AppendGoaway(dst []byte, g Goaway) []byte {
 	g.RetryMS = max(g.RetryMS, 0)
-	if g.Code.Class() != ClassRetry {
+	if g.Code.Class() != protocol.ClassRetry {
 		g.RetryMS = -1
 	}
 

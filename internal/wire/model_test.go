@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"encoding/binary"
@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"pgregory.net/rapid"
+
+	"gamed/protocol"
 )
 
 // model is a second msgpack reader, as simple as possible. The tests compare Check and Cursor with it.
@@ -19,7 +21,7 @@ type model struct {
 // modelCheck reports whether b is one value within the limits, and returns it as text.
 func modelCheck(b []byte) (tree string, ok bool) {
 	m := model{b: b}
-	ok = m.value(0) && len(m.b) == 0 && m.values <= MaxValues
+	ok = m.value(0) && len(m.b) == 0 && m.values <= protocol.MaxValues
 	return m.tree.String(), ok
 }
 
@@ -48,13 +50,13 @@ func (m *model) text(kind string, n uint64) bool {
 }
 
 func (m *model) many(open, shut string, n uint64, depth int) bool {
-	if depth+1 > MaxDepth {
+	if depth+1 > protocol.MaxDepth {
 		return false
 	}
 
 	m.tree.WriteString(open)
 	for ; n > 0; n-- {
-		if m.values > MaxValues || !m.value(depth+1) {
+		if m.values > protocol.MaxValues || !m.value(depth+1) {
 			return false
 		}
 		m.tree.WriteString(" ")

@@ -1,4 +1,6 @@
-package protocol
+package wire
+
+import "gamed/protocol"
 
 // Hello is the first frame of a connection: the client logs in. Its strings are copies.
 type Hello struct {
@@ -13,9 +15,6 @@ type Hello struct {
 	Attempt           uint64 // number of this attempt to connect; 0: the client does not count
 	WantsPulse        bool   // the client understands PULSE
 }
-
-// EventEnded is the push in a player's own stream that says that the server has ended a membership: {"topic": …, "reason": …}.
-const EventEnded = "ended"
 
 // LastSession as Hello.Session resumes the player's last session, whatever its id is.
 const LastSession = "last"
@@ -67,7 +66,7 @@ type Call struct {
 // Reply is the response to a Call. Payload aliases the frame.
 type Reply struct {
 	Ref     uint64
-	Status  Code
+	Status  protocol.Code
 	Payload []byte // when Status is not CodeOK, read it with ParseFailure
 }
 
@@ -88,7 +87,7 @@ type Failure struct {
 
 // Goaway is the last frame that the server sends before it closes the connection.
 type Goaway struct {
-	Code    Code
+	Code    protocol.Code
 	Reason  string   // human-readable explanation
 	RetryMS int64    // milliseconds to wait before reconnecting; −1: do not reconnect
 	Addrs   []string // the player port addresses of some other nodes

@@ -1,8 +1,10 @@
-package protocol
+package wire
 
 import (
 	"encoding/binary"
 	"math"
+
+	"gamed/protocol"
 )
 
 // The Parse functions read the body of a frame that passed CheckFrame. They return false when the frame is of another kind, when an element
@@ -355,4 +357,24 @@ func readVersion(c *Cursor, v *int64) (ok bool) {
 		_, ok = c.Uint()
 	}
 	return ok
+}
+
+// knownCodes interns the codes, so that parsing a reply does not allocate.
+var knownCodes = func() map[string]protocol.Code {
+	codes := map[string]protocol.Code{}
+	for _, code := range protocol.Codes() {
+		codes[string(code)] = code
+	}
+	return codes
+}()
+
+// codeOf returns the code with the name b. It does not allocate for known codes.
+func codeOf(b []byte) protocol.Code {
+	if string(b) == string(protocol.CodeOK) {
+		return protocol.CodeOK
+	}
+	if code, isKnown := knownCodes[string(b)]; isKnown {
+		return code
+	}
+	return protocol.Code(b)
 }

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/testkit/tier"
+	"gamed/protocol"
 )
 
 // parsers contains the Parse function of each kind. The values are only compared.
@@ -166,7 +167,7 @@ func TestSeen(t *testing.T) {
 }
 
 func TestParseReply_PreservesUnknownStatus(t *testing.T) {
-	for _, code := range append(Codes(), CodeOK, "from_the_future") {
+	for _, code := range append(protocol.Codes(), protocol.CodeOK, "from_the_future") {
 		r, ok := ParseReply(AppendReplyError(nil, 1, code, "m", 5)[LengthSize:])
 		if !ok || r.Status != code {
 			t.Errorf("round trip of status %s = %q, want it unchanged", code, r.Status)
@@ -199,7 +200,7 @@ func TestFrames_RoundTrip(t *testing.T) {
 		}
 
 		r, ok := ParseReply(AppendReply(nil, ref, payload)[LengthSize:])
-		if !ok || r.Ref != ref || r.Status != CodeOK || !bytes.Equal(r.Payload, payload) {
+		if !ok || r.Ref != ref || r.Status != protocol.CodeOK || !bytes.Equal(r.Payload, payload) {
 			t.Fatalf("ParseReply = %+v, %v; want the encoded values", r, ok)
 		}
 
@@ -218,7 +219,7 @@ func TestFrames_RoundTrip(t *testing.T) {
 			t.Fatalf("ParseHello = %+v, %v; want %+v", got, ok, h)
 		}
 
-		g := Goaway{Code: CodeDraining, Reason: topic, RetryMS: w.HeartbeatMS & math.MaxInt64, Addrs: []string{topic, event}}
+		g := Goaway{Code: protocol.CodeDraining, Reason: topic, RetryMS: w.HeartbeatMS & math.MaxInt64, Addrs: []string{topic, event}}
 		if got, ok := ParseGoaway(AppendGoaway(nil, g)[LengthSize:]); !ok || !reflect.DeepEqual(got, g) {
 			t.Fatalf("ParseGoaway = %+v, %v; want %+v", got, ok, g)
 		}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -63,13 +64,13 @@ type path struct {
 
 func (p path) child(e entry, index int) path {
 	if e.key == nil {
-		return path{protocol.AppendUint(p.steps, uint64(index)), p.count + 1}
+		return path{wire.AppendUint(p.steps, uint64(index)), p.count + 1}
 	}
-	return path{protocol.AppendStr(p.steps, e.key), p.count + 1}
+	return path{wire.AppendStr(p.steps, e.key), p.count + 1}
 }
 
 func (p path) appendEncoded(b []byte) []byte {
-	return append(protocol.AppendArray(b, p.count), p.steps...)
+	return append(wire.AppendArray(b, p.count), p.steps...)
 }
 
 // changeEnd says where a change ends in Differ.changes, and how many values it has.
@@ -101,8 +102,8 @@ func (d *Differ) Diff(old, now *View) (chunks [][]byte, err error) {
 	clear(d.entries[:cap(d.entries)]) // they would keep old views in memory
 	for start, ends := 0, d.ends; len(ends) > 0 || chunks == nil; {
 		n, end := changesThatFit(ends, start)
-		chunk := append(protocol.AppendArray(payloadHeader(old, now, len(chunks), n < len(ends)), n), d.changes[start:end]...)
-		if err := protocol.CheckPayload(chunk, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
+		chunk := append(wire.AppendArray(payloadHeader(old, now, len(chunks), n < len(ends)), n), d.changes[start:end]...)
+		if err := wire.CheckPayload(chunk, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
 			return nil, fmt.Errorf("the view (the state synced to a client) is limited to 12 levels of nesting, and strings of 120 KiB: %w", err)
 		}
 		chunks = append(chunks, chunk)
@@ -130,25 +131,25 @@ func payloadHeader(old, now *View, chunkIndex int, hasMore bool) []byte {
 	b := append(make([]byte, 0, 128), 0x82) // a short map has the number of its keys in its first byte
 	key := func(name string) []byte {
 		b[0]++
-		return protocol.AppendStr(b, name)
+		return wire.AppendStr(b, name)
 	}
 	if old != nil {
-		b = protocol.AppendUint(key("from"), uint64(old.Version))
+		b = wire.AppendUint(key("from"), uint64(old.Version))
 	}
 
-	b = protocol.AppendUint(protocol.AppendStr(b, "to"), uint64(now.Version))
+	b = wire.AppendUint(wire.AppendStr(b, "to"), uint64(now.Version))
 	if chunkIndex > 0 {
-		b = protocol.AppendUint(key("part"), uint64(chunkIndex))
+		b = wire.AppendUint(key("part"), uint64(chunkIndex))
 	}
 	if hasMore {
-		b = protocol.AppendBool(key("more"), true)
+		b = wire.AppendBool(key("more"), true)
 	}
-	return protocol.AppendStr(b, "changes")
+	return wire.AppendStr(b, "changes")
 }
 
 // beginChange starts a change with the given number of elements, of which the first is the current path. finishChange finishes it.
 func (d *Differ) beginChange(elements int) {
-	d.changes = d.path.appendEncoded(protocol.AppendArray(d.changes, elements))
+	d.changes = d.path.appendEncoded(wire.AppendArray(d.changes, elements))
 }
 
 func (d *Differ) finishChange(valueCount int) {
@@ -158,7 +159,7 @@ func (d *Differ) finishChange(valueCount int) {
 // pushContainerEntries pushes the entries of a list or map on the stack. ok is false for other values, and for a map whose keys are not all
 // strings.
 func (d *Differ) pushContainerEntries(value []byte) (entries []entry, isMap, ok bool) {
-	c := protocol.NewCursor(value)
+	c := wire.NewCursor(value)
 	first := len(d.entries)
 	n, isMap := c.Map()
 	ok = isMap
@@ -230,11 +231,11 @@ func (d *Differ) emitWholeValue(value []byte) {
 
 // appendCompacted copies a value and counts the values in it. A float gets 32 bits if that is exact.
 func appendCompacted(b, value []byte) (_ []byte, values int) {
-	for c := protocol.NewCursor(value); len(c.Rest()) > 0; values++ {
+	for c := wire.NewCursor(value); len(c.Rest()) > 0; values++ {
 		rest := c.Rest()
 		f, isFloat := c.Float()
 		if isFloat && isShortFloat(f) {
-			b = protocol.AppendFloat32(b, float32(f))
+			b = wire.AppendFloat32(b, float32(f))
 			continue
 		}
 		if !isFloat && !skipHeaderOrScalar(&c) {
@@ -254,7 +255,7 @@ func isShortFloat(f float64) bool {
 }
 
 // skipHeaderOrScalar moves past the header of a list or map, or past any other value.
-func skipHeaderOrScalar(c *protocol.Cursor) bool {
+func skipHeaderOrScalar(c *wire.Cursor) bool {
 	if _, ok := c.Map(); ok {
 		return true
 	}
@@ -353,8 +354,8 @@ func (d *Differ) diffAlignedEntries(before, after []entry) {
 	d.path = at
 	for _, group := range groups {
 		d.beginChange(3)
-		d.changes = append(protocol.AppendArray(d.changes, group.count), group.fields...)
-		d.changes = append(protocol.AppendArray(d.changes, group.rows*(1+group.count)), group.values...)
+		d.changes = append(wire.AppendArray(d.changes, group.count), group.fields...)
+		d.changes = append(wire.AppendArray(d.changes, group.rows*(1+group.count)), group.values...)
 		d.finishChange(2 + len(group.fields) + group.rows*(1+group.count))
 	}
 }
@@ -368,7 +369,7 @@ func areRowsShorter(before, after []entry) bool {
 
 	changedObjects := 0
 	for i, e := range after {
-		c := protocol.NewCursor(before[i].value)
+		c := wire.NewCursor(before[i].value)
 		if _, isObject := c.Map(); isObject && !bytes.Equal(before[i].value, e.value) {
 			changedObjects++
 		}
@@ -435,7 +436,7 @@ func (d *Differ) addRowToGroup(groups []rowGroup, entryIndex int) []rowGroup {
 	}
 
 	group := &groups[first+i]
-	group.values = append(protocol.AppendUint(group.values, uint64(entryIndex-group.lastIndex)), d.row.values...)
+	group.values = append(wire.AppendUint(group.values, uint64(entryIndex-group.lastIndex)), d.row.values...)
 	group.rows++
 	group.lastIndex = entryIndex
 	return groups

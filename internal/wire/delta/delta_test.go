@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -21,15 +22,15 @@ func viewOf(v any) *View {
 }
 
 func parse(t testing.TB, json string) any {
-	b, err := protocol.AppendFromJSON(nil, []byte(json))
+	b, err := wire.AppendFromJSON(nil, []byte(json))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return decode(new(protocol.NewCursor(b)))
+	return decode(new(wire.NewCursor(b)))
 }
 
 func text(t *testing.T, b []byte) string {
-	json, err := protocol.AppendJSON(nil, b)
+	json, err := wire.AppendJSON(nil, b)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,11 +99,11 @@ func randomValue(r *rand.Rand, depth int) any {
 		}
 		return entries
 	case kind == 3:
-		return protocol.AppendFloat(nil, float64(r.IntN(1000))/10)
+		return wire.AppendFloat(nil, float64(r.IntN(1000))/10)
 	case kind == 4:
-		return protocol.AppendStr(nil, strings.Repeat("x", r.IntN(150)))
+		return wire.AppendStr(nil, strings.Repeat("x", r.IntN(150)))
 	}
-	return protocol.AppendInt(nil, r.Int64N(1000))
+	return wire.AppendInt(nil, r.Int64N(1000))
 }
 
 func randomKey(r *rand.Rand) string {
@@ -188,8 +189,8 @@ func TestMirror_GapLeavesViewUnchanged(t *testing.T) {
 func TestDiff_RejectsViewsOverLimits(t *testing.T) {
 	for name, v := range map[string]any{
 		"deep":  parse(t, strings.Repeat("[", 13)+strings.Repeat("]", 13)),
-		"text":  []any{protocol.AppendStr(nil, strings.Repeat("x", protocol.MaxFrameOut))},
-		"large": slices.Repeat([]any{protocol.AppendStr(nil, strings.Repeat("x", 1<<16))}, 64),
+		"text":  []any{wire.AppendStr(nil, strings.Repeat("x", protocol.MaxFrameOut))},
+		"large": slices.Repeat([]any{wire.AppendStr(nil, strings.Repeat("x", 1<<16))}, 64),
 	} {
 		if _, err := new(Differ).Diff(nil, viewOf(v)); err == nil {
 			t.Errorf("%s: Diff succeeded, want an error", name)
@@ -209,7 +210,7 @@ func FuzzMirror(base *testing.F) {
 		if _, err := m.Take(whole); err != nil {
 			t.Fatal(err)
 		}
-		if protocol.Check(payload) == nil {
+		if wire.Check(payload) == nil {
 			_, _ = m.Take(payload) // it must not panic
 			m.View()
 		}

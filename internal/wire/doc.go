@@ -1,16 +1,16 @@
-// Package protocol reads and writes the frames that clients and nodes exchange: the player protocol, version 1. docs/reference/protocol.md
-// describes the same protocol for authors of clients in other languages.
+// Package wire reads and writes the frames that clients and nodes exchange: the player protocol, version 1. docs/reference/protocol.md
+// describes the same protocol for authors of clients in other languages. Package protocol has its codes, names and limits.
 //
 // A frame is a 4-byte big-endian length and a body. The body is one msgpack array whose first element is the [Kind]. A client writes a
 // call, and the server reads it:
 //
-//	frame := protocol.AppendCall(nil, 1, "button:red", "press", nil)
+//	frame := wire.AppendCall(nil, 1, "button:red", "press", nil)
 //
-//	body := frame[protocol.LengthSize:]
-//	if err := protocol.CheckFrame(body); err != nil {
+//	body := frame[wire.LengthSize:]
+//	if err := wire.CheckFrame(body); err != nil {
 //		return err // untrusted bytes may be anything
 //	}
-//	call, ok := protocol.ParseCall(body) // its fields alias body
+//	call, ok := wire.ParseCall(body) // its fields alias body
 //
 // Always read in this order, because the bytes may come from an attacker:
 //
@@ -29,4 +29,4 @@
 //
 // All functions are safe for concurrent use. A Cursor is not. Append functions grow dst like the built-in append and do
 // not retain it.
-package protocol
+package wire

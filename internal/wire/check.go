@@ -1,9 +1,11 @@
-package protocol
+package wire
 
 import (
 	"encoding/binary"
 	"errors"
 	"math"
+
+	"gamed/protocol"
 )
 
 // Errors of Check. In a call's payload, the server rejects ErrDepth, ErrValues and ErrExt as invalid. Everything else is bad_frame.
@@ -27,10 +29,10 @@ var (
 //
 // Check does not check whether text is UTF-8. It neither recurses nor allocates. Its time depends on the values that are really there,
 // never on the lengths that they claim. So a short frame that claims a billion values costs nothing.
-func Check(b []byte) error { return checkValue(b, 0, MaxValues-1, MaxDepth) }
+func Check(b []byte) error { return checkValue(b, 0, protocol.MaxValues-1, protocol.MaxDepth) }
 
 // CheckStructure is Check without the limit on values. The caller must limit the length of b, to less than 4 GiB.
-func CheckStructure(b []byte) error { return checkValue(b, 0, math.MaxInt, MaxDepth) }
+func CheckStructure(b []byte) error { return checkValue(b, 0, math.MaxInt, protocol.MaxDepth) }
 
 // CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in
 // bytes. The error is ErrLength or one of Check.
@@ -40,18 +42,18 @@ func CheckPayload(p []byte, names int) error {
 	switch {
 	case err != nil:
 		return err
-	case len(p)+names+headBytes > MaxFrameOut:
+	case len(p)+names+headBytes > protocol.MaxFrameOut:
 		return ErrLength
 	case len(p) == 0:
 		return nil
 	}
-	return checkValue(p, 0, MaxValues-headValues, MaxDepth-1)
+	return checkValue(p, 0, protocol.MaxValues-headValues, protocol.MaxDepth-1)
 }
 
 // checkValue is Check for the value that begins at i and must fill the rest of b. It may be at most maxDepth levels deep, and
 // contain at most maxValues others.
 func checkValue(b []byte, i, maxValues, maxDepth int) error {
-	var open [MaxDepth]uint32 // values still to come in each array and map that is open
+	var open [protocol.MaxDepth]uint32 // values still to come in each array and map that is open
 	depth := 0
 	left := 1
 	for {
@@ -63,7 +65,7 @@ func checkValue(b []byte, i, maxValues, maxDepth int) error {
 				return nil
 			}
 			depth--
-			left = int(open[depth&(MaxDepth-1)])
+			left = int(open[depth&(protocol.MaxDepth-1)])
 		}
 
 		left--
@@ -137,7 +139,7 @@ func checkValue(b []byte, i, maxValues, maxDepth int) error {
 			return ErrTruncated
 		}
 
-		open[depth&(MaxDepth-1)] = uint32(left)
+		open[depth&(protocol.MaxDepth-1)] = uint32(left)
 		depth++
 		left = n
 	}
@@ -176,7 +178,7 @@ func (f *Call) Check(body []byte) bool {
 	}
 
 	f.Payload = body[i:len(body):len(body)]
-	return checkValue(body, i, MaxValues-(1+5), MaxDepth-1) == nil
+	return checkValue(body, i, protocol.MaxValues-(1+5), protocol.MaxDepth-1) == nil
 }
 
 // What follows the first byte of a value, for first bytes from 0xc0 to 0xdf.

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"gamed/internal/testkit/tier"
+	"gamed/protocol"
 )
 
 func addSeeds(f *tier.Fuzzer) {
@@ -90,7 +91,7 @@ func FuzzParse(base *testing.F) {
 			case Goaway:
 				again = AppendGoaway(nil, v)
 				v.RetryMS = max(v.RetryMS, 0)
-				if v.Code.Class() != ClassRetry {
+				if v.Code.Class() != protocol.ClassRetry {
 					v.RetryMS = -1
 				}
 				back, ok := ParseGoaway(again[LengthSize:])
@@ -192,8 +193,8 @@ func FuzzJSON(base *testing.F) {
 }
 
 // retryOf returns the default retry_ms of a reply with code c. −1 means that the client must not retry the call.
-func retryOf(c Code) int64 {
-	if c.Class() == ClassRetry {
+func retryOf(c protocol.Code) int64 {
+	if c.Class() == protocol.ClassRetry {
 		return defaultRetryMS
 	}
 	return -1
@@ -202,15 +203,15 @@ func retryOf(c Code) int64 {
 // A client without a table of codes must behave correctly. It retries a call when the reply has retry_ms,
 // and it reconnects unless the retry_ms of GOAWAY is −1.
 func TestRetryMS_MatchesCodeClass(t *testing.T) {
-	for _, c := range append(Codes(), "from_the_future") {
+	for _, c := range append(protocol.Codes(), "from_the_future") {
 		for _, given := range []int64{-1, 0, 7} {
 			r, _ := ParseReply(AppendReplyError(nil, 1, c, "", given)[LengthSize:])
 			f, ok := ParseFailure(r.Payload)
-			if retry := c.Class() == ClassRetry; !ok || f.HasRetry != retry || retry && given >= 0 && f.RetryMS != given {
+			if retry := c.Class() == protocol.ClassRetry; !ok || f.HasRetry != retry || retry && given >= 0 && f.RetryMS != given {
 				t.Errorf("REPLY %s with retry_ms %d = %+v, want retry_ms only for a retryable code, and unchanged if given", c, given, f)
 			}
 			g, ok := ParseGoaway(AppendGoaway(nil, Goaway{Code: c, RetryMS: given})[LengthSize:])
-			if !ok || (g.RetryMS >= 0) != (c.Class() == ClassRetry) || given > 0 && g.RetryMS > 0 && g.RetryMS != given {
+			if !ok || (g.RetryMS >= 0) != (c.Class() == protocol.ClassRetry) || given > 0 && g.RetryMS > 0 && g.RetryMS != given {
 				t.Errorf("GOAWAY %s with retry_ms %d = %+v, want RetryMS >= 0 only for a retryable code, and unchanged if given", c, given, g)
 			}
 		}

@@ -1,4 +1,4 @@
-package protocol
+package wire
 
 import (
 	"encoding/binary"
@@ -7,7 +7,7 @@ import (
 
 // Cursor reads msgpack values one after the other, without allocating:
 //
-//	c := protocol.NewCursor(payload)
+//	c := wire.NewCursor(payload)
 //	n, ok := c.Map() // then read n pairs
 //	key, ok := c.Text()
 //	times, ok := c.Int()

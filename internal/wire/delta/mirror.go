@@ -6,14 +6,14 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/protocol"
+	"gamed/internal/wire"
 )
 
 // ErrGap means that a push does not follow from the previous ones. The client must request the full view.
 var ErrGap = errors.New("sync: a push is missing")
 
 // Path leads from the view to a value: a string is a key, an int is an index. An empty path is the whole view.
-type Path []any
+type Path = []any
 
 // Mirror is a client's copy of a view. The zero value has none yet.
 type Mirror struct {
@@ -29,10 +29,10 @@ func (m *Mirror) HasView() bool { return m.root != nil }
 // View returns the view as msgpack, or nil if there is none yet.
 func (m *Mirror) View() []byte { return encode(nil, m.root) }
 
-// Take applies the payload of a push, which must have passed protocol.Check. It returns the paths of the values that have changed. They are
+// Take applies the payload of a push, which must have passed wire.Check. It returns the paths of the values that have changed. They are
 // nil if more chunks are expected, or if the payload is that of a game's own event with the name "sync".
 func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
-	p, _ := decode(new(protocol.NewCursor(bytes.Clone(payload)))).(map[string]any)
+	p, _ := decode(new(wire.NewCursor(bytes.Clone(payload)))).(map[string]any)
 	changes, isSync := p["changes"].([]any)
 	to, hasVersion := p["to"].([]byte)
 	if !isSync || !hasVersion {
@@ -168,7 +168,7 @@ func decodePath(v any) Path {
 	at := make(Path, len(steps))
 	for i, step := range steps {
 		raw, _ := step.([]byte)
-		if key, isKey := new(protocol.NewCursor(raw)).Text(); isKey {
+		if key, isKey := new(wire.NewCursor(raw)).Text(); isKey {
 			at[i] = string(key)
 		} else {
 			at[i] = decodeIndex(step)
@@ -180,13 +180,13 @@ func decodePath(v any) Path {
 // decodeIndex returns an index, or -1 if v is none.
 func decodeIndex(v any) int {
 	raw, _ := v.([]byte)
-	if n, ok := new(protocol.NewCursor(raw)).Uint(); ok && n <= maxView {
+	if n, ok := new(wire.NewCursor(raw)).Uint(); ok && n <= maxView {
 		return int(n)
 	}
 	return -1
 }
 
-func decode(c *protocol.Cursor) any {
+func decode(c *wire.Cursor) any {
 	if n, ok := c.Array(); ok {
 		list := make([]any, n)
 		for i := range list {
@@ -218,14 +218,14 @@ func decode(c *protocol.Cursor) any {
 func encode(b []byte, v any) []byte {
 	switch v := v.(type) {
 	case []any:
-		b = protocol.AppendArray(b, len(v))
+		b = wire.AppendArray(b, len(v))
 		for _, element := range v {
 			b = encode(b, element)
 		}
 	case map[string]any:
-		b = protocol.AppendMap(b, len(v))
+		b = wire.AppendMap(b, len(v))
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			b = encode(protocol.AppendStr(b, key), v[key])
+			b = encode(wire.AppendStr(b, key), v[key])
 		}
 	case []byte:
 		b = append(b, v...)
