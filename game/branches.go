@@ -53,7 +53,7 @@ func (c *RoomContext) Mirror(v any) { c.raw.Mirror(part.OwnPayloadOf(v)) }
 // Mirrored returns a copy of the value of [RoomContext.Mirror], or the zero value if there is none. It panics if the value is not a T.
 func Mirrored[T any](c *RoomContext) (v T) {
 	if value, ok := c.raw.Mirrored(); ok {
-		v = mustDecoder[T]("the mirrored value")(Payload(value))
+		v = mustDecoder[T]("the mirrored value")(value)
 	}
 	return v
 }

@@ -217,7 +217,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 }
 
 func (l *lobby) finishReservation(c *part.Context, d *part.Delivery) {
-	r := decodeReservation(Payload(d.Payload))
+	r := decodeReservation(d.Payload)
 	if d.Code == protocol.CodeOK {
 		c.ReplyTo(r.Caller, part.NewMap().Text("topic", d.To.Topic))
 		return

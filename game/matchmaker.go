@@ -62,9 +62,9 @@ func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, 
 		}
 		payload := encodePayload(wish, &v)
 		if fields := c.raw.Message.Payload.Fields(); fields.Has("party") {
-			payload = payload.With("party", Payload(fields.Raw("party")))
+			payload = payload.With("party", fields.Raw("party"))
 		}
-		c.raw.ForwardAs(wishEvent, part.Payload(payload))
+		c.raw.ForwardAs(wishEvent, payload)
 		return None{}, nil
 	})
 }
@@ -190,7 +190,7 @@ func validateMatches[T any](result [][]Ticket[T], waiting []encodedTicket) []mat
 // rejected matches.
 func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
-	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))
+	wish, err := l.matchmaker.readWish[m.Event](m.Payload)
 	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
 		return err
 	}
@@ -302,7 +302,7 @@ var decodeMatch = mustDecoder[match](matchEvent)
 // finishMatch removes the tickets of a match, unless its room has rejected it and they are requeued.
 func finishMatch(c *part.Context, d *part.Delivery) {
 	isRejected := d.Code != protocol.CodeOK
-	for _, t := range decodeMatch(Payload(d.Payload)).Tickets {
+	for _, t := range decodeMatch(d.Payload).Tickets {
 		if isRejected && requeueTicket(c, t.Players, d.To.Topic) {
 			continue
 		}

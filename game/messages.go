@@ -63,7 +63,7 @@ func (c *Context) Ask(to Address, event AnyName, v any) {
 	name := eventName(event, v)
 	c.requireHandler(replyKind, name)
 	p := part.OwnPayloadOf(v)
-	c.raw.Call(part.Address(to), name, p, encodeTag(handlerID{replyKind, name}, Payload(p)))
+	c.raw.Call(part.Address(to), name, p, encodeTag(handlerID{replyKind, name}, p))
 }
 
 // OnAsk handles a request sent with [Context.Ask], or by a backend with POST /api/v1/ask. Clients cannot send such requests.

@@ -124,14 +124,14 @@ func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eve
 	}
 
 	p.createOrUpgradeState(ctx)
-	answer, decodeErr, handlerErr := h.call(&p.state, ctx, Payload(payload))
+	answer, decodeErr, handlerErr := h.call(&p.state, ctx, payload)
 	c.Outcome().MayChange = !h.isReadOnly && decodeErr == nil
 	if err := cmp.Or(decodeErr, handlerErr); err != nil {
 		answerWithError(c, err, handlerErr != nil)
 		return false
 	}
 
-	c.ReplyPayload(part.Payload(answer))
+	c.ReplyPayload(answer)
 	if !h.isReadOnly || c.Outcome().Changed {
 		p.saveStateIfChanged(c)
 	}
@@ -166,7 +166,7 @@ func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
 }
 
 func (p *typedPart[S, C]) handleDeliveryOutcome(ctx C, d *part.Delivery) {
-	p.runOutcomeHandler(ctx, handlerID{"OnDelivered", d.Event}, Payload(d.Payload), part.Answer{Code: d.Code, Text: d.Text})
+	p.runOutcomeHandler(ctx, handlerID{"OnDelivered", d.Event}, d.Payload, part.Answer{Code: d.Code, Text: d.Text})
 }
 
 func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
@@ -186,7 +186,7 @@ func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Paylo
 	}
 	var handle func(*S, C)
 	if f := p.outcomes[handler]; f != nil {
-		handle = func(s *S, c C) { f(s, c, sent, Payload(a.Payload), err) }
+		handle = func(s *S, c C) { f(s, c, sent, a.Payload, err) }
 	}
 	p.runHandlerOrMarkUnknown(ctx, handle)
 }

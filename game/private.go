@@ -62,7 +62,7 @@ var decodeReservation = mustDecoder[reservation](privateEvent)
 
 // finishPrivateRoom handles the outcome of proposeCode.
 func finishPrivateRoom(c *part.Context, d *part.Delivery) {
-	switch r := decodeReservation(Payload(d.Payload)); {
+	switch r := decodeReservation(d.Payload); {
 	case d.Code == protocol.CodeOK:
 		_, code, _ := protocol.SplitTopic(d.To.Topic)
 		c.ReplyTo(r.Caller, privateRoom{Topic: d.To.Topic, Code: code})

@@ -52,18 +52,18 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 		c.Fail(protocol.CodeNotFound, "%s has closed, or was never opened: ask %s: for a room", c.Me.Topic, name)
 	case r.takesReservation(m):
 		r.createOrUpgradeState(ctx)
-		if err := r.handleReservation(ctx, Payload(m.Payload)); err != nil {
+		if err := r.handleReservation(ctx, m.Payload); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
 	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
 		r.createOrUpgradeState(ctx)
-		if err := r.beginMatch(ctx, decodeMatch(Payload(m.Payload))); err != nil {
+		if err := r.beginMatch(ctx, decodeMatch(m.Payload)); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
 	case m.Once && m.Event == privateEvent && r.onPrivateOpen != nil:
-		if err := r.openPrivateRoom(ctx, decodeReservation(Payload(m.Payload))); err != nil {
+		if err := r.openPrivateRoom(ctx, decodeReservation(m.Payload)); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
@@ -260,7 +260,7 @@ func (r *typedRoom[S]) Status() (status part.Status) {
 // Replay implements part.Room.
 func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {
-		return part.Payload(f(&r.state, r.prepareContext(c, ""), Payload(old), offset == c.StreamOffset()))
+		return f(&r.state, r.prepareContext(c, ""), old, offset == c.StreamOffset())
 	}
 	return old
 }

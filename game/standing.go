@@ -46,7 +46,7 @@ func (r *typedRoom[S]) currentStanding(c *RoomContext) part.Payload {
 	if len(standing) > maxStandingBytes {
 		c.raw.Outcome().Exceeded = fmt.Errorf("the standing has %d bytes, the limit is %d: make it smaller", len(standing), maxStandingBytes)
 	}
-	return part.Payload(standing)
+	return standing
 }
 
 // Standing implements part.Room.

@@ -73,7 +73,7 @@ func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 		view, _, _ = r.view.call(&r.state, r.prepareContext(c, player), nil) // View has no error
 		c.LeaveShared()
 	}
-	return completeView(part.Payload(view), c.StreamOffset(), r.appendSyncView != nil)
+	return completeView(view, c.StreamOffset(), r.appendSyncView != nil)
 }
 
 // completeView adds the server's keys to the reply to join.

@@ -15,7 +15,7 @@ func decodeShared[T any](s *part.SharedValue) *T {
 		}
 	}
 
-	v := new(mustDecoder[T]("the room's value")(Payload(s.Payload)))
+	v := new(mustDecoder[T]("the room's value")(s.Payload))
 	s.Decoded.Store(new(any(v)))
 	return v
 }

@@ -71,14 +71,14 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 		RestartOnFailover: t.RestartOnFailover,
 	}
 	raw.Run = func(ctx context.Context, arg part.Payload) (part.Payload, error) {
-		result, err := t.Run(ctx, decode(Payload(arg)))
+		result, err := t.Run(ctx, decode(arg))
 		if refusal, ok := errors.AsType[*Refusal](err); ok {
 			return nil, part.TaskRefusal(refusal.Text)
 		}
 		if err != nil {
 			return nil, err
 		}
-		return part.Payload(encodePayload(out, &result)), nil
+		return encodePayload(out, &result), nil
 	}
 
 	h := answerHandler(handlerID{"OnResult", t.Name}, codec.Unchecked, f)

@@ -35,3 +35,19 @@ func TestValues_RoundTrip(t *testing.T) {
 	}
 	ann.Refused(protocol.CodeInvalid, "slot:a", "save", gametest.JSON(`{"data":"hi!","short":[],"long":[]}`))
 }
+
+// The codec knows Payload by its package path. If it took one for plain bytes, the states of 0.4.0 would become unreadable.
+func TestPayload_IsStoredAsItsValue(t *testing.T) {
+	type box struct{ Item game.Payload }
+	w := gametest.New(t, game.Game{Name: "box", Room: game.RoomOf(
+		game.On("put", func(b *box, _ *game.RoomContext, in box) (box, error) {
+			*b = in
+			return in, nil
+		}, game.Anyone))})
+	w.Player("ann").OK("box:a", "put", gametest.JSON(`{"item":{"n":[7]}}`))
+
+	const savedBy040 = "\x81\xa4item\x81\xa1n\x91\x07"
+	if got := w.State(game.Address{Topic: "box:a"}); string(got) != savedBy040 {
+		t.Errorf("saved state = %q, want %q", got, savedBy040)
+	}
+}

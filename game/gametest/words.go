@@ -51,10 +51,10 @@ type wordMemory struct {
 
 // Pushed implements part.Memory.
 func (m wordMemory) Pushed(event string) part.Payload {
-	return part.Payload(m.player.lastPushes[m.topic+" "+event])
+	return m.player.lastPushes[m.topic+" "+event]
 }
 
 // Replied implements part.Memory.
 func (m wordMemory) Replied(event string) part.Payload {
-	return part.Payload(m.player.lastReplies[m.topic+" "+event])
+	return m.player.lastReplies[m.topic+" "+event]
 }

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"strings"
 
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/protocol/payload"
 )
@@ -21,7 +20,7 @@ func Parse(json []byte) (trivia.Show, error) {
 	if err != nil {
 		return trivia.Show{}, fmt.Errorf("show: %w", err)
 	}
-	return trivia.ReadShow(game.Payload(b))
+	return trivia.ReadShow(b)
 }
 
 // Names returns the names of the built-in shows, sorted.

@@ -42,17 +42,7 @@ func convertGame(g game.Game) part.Game {
 func convertWord(w game.TextCommand) part.Word {
 	converted := part.Word{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
 	if w.Parse != nil {
-		converted.Parse = func(args string, mem part.Memory) (part.Payload, error) {
-			payload, err := w.Parse(args, memoryAdapter{raw: mem})
-			return part.Payload(payload), err
-		}
+		converted.Parse = func(args string, mem part.Memory) (part.Payload, error) { return w.Parse(args, mem) }
 	}
 	return converted
 }
-
-// memoryAdapter implements game.TextHistory.
-type memoryAdapter struct{ raw part.Memory }
-
-func (m memoryAdapter) Pushed(event string) game.Payload { return game.Payload(m.raw.Pushed(event)) }
-
-func (m memoryAdapter) Replied(event string) game.Payload { return game.Payload(m.raw.Replied(event)) }

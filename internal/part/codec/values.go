@@ -177,17 +177,12 @@ func AppendRaw(b, value []byte) []byte {
 	return wire.AppendNil(b)
 }
 
-// module is the path of this module, with a slash at its end.
-var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/part/codec")
+// payloadPackage is the import path of package payload, also after the module was renamed.
+var payloadPackage = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/part/codec") + "protocol/payload"
 
-// isPayload reports whether t is payload.Payload or game.Payload. It compares names, because both packages import this one.
+// isPayload reports whether t is payload.Payload. It compares names, because that package imports this one.
 func isPayload(t reflect.Type) bool {
-	if t.Kind() != reflect.Slice || t.Name() != "Payload" {
-		return false
-	}
-
-	folder, isOurs := strings.CutPrefix(t.PkgPath(), module)
-	return isOurs && (folder == "protocol/payload" || folder == "game")
+	return t.Kind() == reflect.Slice && t.Name() == "Payload" && t.PkgPath() == payloadPackage
 }
 
 // compileRawPayload compiles a game.Payload: a value that stays encoded.
