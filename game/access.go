@@ -10,12 +10,14 @@ import (
 )
 
 // IsGuest reports whether the caller's token has the role guest. Without authentication nobody is a guest.
-func (c *Context) IsGuest() bool { return c.raw.Message != nil && c.raw.Message.Role == part.GuestRole }
+func (c *Context) IsGuest() bool {
+	return c.raw().Message != nil && c.raw().Message.Role == part.GuestRole
+}
 
 // CheckPrize returns a [*Refusal] if the amount exceeds the prize limit of the caller's token, and nil otherwise. Call it wherever a role
 // creates money.
 func (c *Context) CheckPrize(amount int64) error {
-	if m := c.raw.Message; m != nil && amount > m.MaxPrize() {
+	if m := c.raw().Message; m != nil && amount > m.MaxPrize() {
 		return Refuse(protocol.CodeForbidden, "%d exceeds the prize limit of your token, which is %d", amount, m.MaxPrize())
 	}
 	return nil
@@ -24,9 +26,9 @@ func (c *Context) CheckPrize(amount int64) error {
 // Audit records the client's call in the audit log, with a note such as "prize 1000". Calls to an event that requires a [Role] are logged
 // automatically, without their payloads. The note must not contain secrets, and is truncated to 200 bytes.
 func (c *Context) Audit(format string, args ...any) {
-	if c.raw.Audit.IsOn {
-		c.raw.Audit.IsWanted = true
-		c.raw.Audit.Note = fmt.Sprintf(format, args...)
+	if c.raw().Audit.IsOn {
+		c.raw().Audit.IsWanted = true
+		c.raw().Audit.Note = fmt.Sprintf(format, args...)
 	}
 }
 
@@ -34,10 +36,10 @@ func (c *Context) Audit(format string, args ...any) {
 // The result is "" if --auth-claims does not list the claim, the token does not have it, or there is no session. Users can often edit their
 // profile at a login service, so check a display name like any other input.
 func (c *PlayerContext) Claim(name string) string {
-	if c.raw.Identity == nil {
+	if c.raw().Identity == nil {
 		return ""
 	}
-	return claimOf(c.raw.Identity.Claims, name)
+	return claimOf(c.raw().Identity.Claims, name)
 }
 
 // Claim is [PlayerContext.Claim] for the player who joins, in [OnJoin] and [OnSpectate]. Store what the room needs later:
@@ -46,10 +48,10 @@ func (c *PlayerContext) Claim(name string) string {
 //
 // The result is "" outside a client's join, and while the player runs on a node of a release without this method.
 func (c *RoomContext) Claim(name string) string {
-	if c.raw.Message == nil {
+	if c.raw().Message == nil {
 		return ""
 	}
-	return claimOf(c.raw.Message.Claims, name)
+	return claimOf(c.raw().Message.Claims, name)
 }
 
 func claimOf(encoded, name string) string {
@@ -60,8 +62,8 @@ func claimOf(encoded, name string) string {
 // Network returns the client's IPv4 address, or the first 64 bits of its IPv6 address. The address is invalid if there is no session. It is
 // personal data, and many honest players may share it.
 func (c *PlayerContext) Network() netip.Addr {
-	if c.raw.Identity == nil {
+	if c.raw().Identity == nil {
 		return netip.Addr{}
 	}
-	return c.raw.Identity.Network
+	return c.raw().Identity.Network
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -27,7 +28,7 @@ func TestBranched_KeepsNoOldStates(t *testing.T) {
 	type note struct{ Text string }
 	const size = 20_000
 	for _, isIslandLost := range []bool{false, true} {
-		tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", Room: game.RoomOf(
+		tr := newTree(t, overIsland, crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(
 			game.On("set", func(s *note, _ *game.RoomContext, in note) (game.None, error) {
 				*s = in
 				return game.None{}, nil
@@ -47,11 +48,11 @@ func TestBranched_KeepsNoOldStates(t *testing.T) {
 
 func TestBranched_KeepsNoScoresAfterTally(t *testing.T) {
 	storedWith := func(label string) int {
-		tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", PlayerParts: game.OutliveRoom,
+		tr := newTree(t, overIsland, crowd.Branched(game.Game{Name: "x", PlayerParts: game.OutliveRoom,
 			Room: game.RoomOf(
-				act("open", func(c *game.RoomContext) { c.Round("r").Open(2 * time.Second) }),
-				game.OnTally(func(*counter, *game.RoomContext, game.Tally) {})),
-			Player: game.PlayerOf(act("score", func(c *game.PlayerContext) { c.Round("r").SetScore(1, label) }))}))
+				act("open", func(c *game.RoomContext) { crowd.RoundOf(c, "r").Open(2 * time.Second) }),
+				crowd.OnTally(func(*counter, *game.RoomContext, crowd.Tally) {})),
+			Player: game.PlayerOf(act("score", func(c *game.PlayerContext) { crowd.SetScore(c, "r", 1, label) }))}))
 		tr.hub.Player("host").OK(tr.topic, "open", nil)
 		tr.pass(time.Second)
 		tr.members.Player("ann").OK(overIsland.joined, "join", nil)
@@ -96,7 +97,7 @@ func TestBranched_RejectsMemberOfOtherBranch(t *testing.T) {
 
 func TestBranched_ExpiresWhenLeadIsIdle(t *testing.T) {
 	hasClosed := false
-	tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", Room: game.RoomOf(
+	tr := newTree(t, overIsland, crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(
 		act("expire", func(c *game.RoomContext) { c.ExpireAfter(5 * time.Second) }),
 		game.OnClose(func(*counter, *game.RoomContext) { hasClosed = true }))}))
 	tr.hub.Player("host").OK(tr.topic, "expire", nil)
@@ -114,7 +115,7 @@ func TestBranched_ExpiresWhenLeadIsIdle(t *testing.T) {
 }
 
 func TestBranched_CountsSeatsInEachBranch(t *testing.T) {
-	tr := newTree(t, overIsland, game.Branched(game.Game{Name: "x", Room: game.RoomOf(
+	tr := newTree(t, overIsland, crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(
 		act("open", func(*game.RoomContext) {}),
 		game.Seats(func(counter) game.Seating { return game.Seating{Players: 2} }))}))
 	tr.hub.Player("host").OK(tr.topic, "open", nil)

@@ -13,7 +13,7 @@ import (
 func (l *handlers[S, C]) capabilities() part.Capabilities {
 	names := map[string]bool{}
 	for h := range l.declared {
-		names[h.name] = true
+		names[h.Name] = true
 	}
 
 	return part.Capabilities{
@@ -27,19 +27,19 @@ func (l *handlers[S, C]) capabilities() part.Capabilities {
 		HasOnClose:    l.onClose != nil,
 		IsSynced:      l.appendSyncView != nil,
 
-		AmendsView:     l.declared[handlerID{kind: "OnView"}],
-		FollowsRoom:    l.onStanding != nil || len(l.queries) > 0,
-		DerivesPushes:  l.derivePushes != nil,
-		NeedsStanding:  l.onStanding != nil || l.derivePushes != nil,
+		AmendsView:     l.declared[handlerID{Kind: "game.OnView"}],
+		FollowsRoom:    l.hooks.OnStanding != nil || len(l.hooks.OnQuery) > 0,
+		DerivesPushes:  l.hooks.DerivedPushes != nil,
+		NeedsStanding:  l.hooks.OnStanding != nil || l.hooks.DerivedPushes != nil,
 		WatchesSession: l.onSession != nil,
 
 		OpenedByLobby:      l.isOpenedByLobby(),
 		WatchesConnections: l.onConnection != nil,
-		WatchesStoppages:   l.onStoppage != nil,
-		HasView:            l.declared[handlerID{kind: "View"}],
-		HasStanding:        l.encodeStanding != nil,
+		WatchesStoppages:   l.hooks.OnStoppage != nil,
+		HasView:            l.declared[handlerID{Kind: "game.View"}],
+		HasStanding:        l.hooks.Standing != nil,
 		SyncInterval:       l.syncInterval,
-		TallyTimeout:       l.tallyTimeout,
+		TallyTimeout:       l.hooks.TallyTimeout,
 	}
 }
 
@@ -47,7 +47,7 @@ var modeOfOrigin = [...]codec.Mode{part.AnyVersion: codec.Lenient, part.ThisVers
 
 // checkDelivery is part.Capabilities.CheckDelivery.
 func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origin part.Origin) (ignored int, err error) {
-	switch read := l.payloadCheckers[handlerID{"OnDeliver", event}]; {
+	switch read := l.payloadCheckers[handlerID{Kind: "game.OnDeliver", Name: event}]; {
 	case read != nil:
 		return read(payload, modeOfOrigin[origin])
 	case strings.HasPrefix(event, "."): // reserved for the server
@@ -58,7 +58,7 @@ func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origi
 
 // checkOutcome is part.Capabilities.CheckOutcome.
 func (l *handlers[S, C]) checkOutcome(event string, sent part.Payload) (ignored int, ok bool) {
-	read := l.payloadCheckers[handlerID{"OnDelivered", event}]
+	read := l.payloadCheckers[handlerID{Kind: "game.OnDelivered", Name: event}]
 	if read == nil {
 		return 0, false
 	}

@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
+	"gamed/game/monitor"
 	"gamed/internal/cli/catalog"
 	"gamed/internal/part/branch"
 	"gamed/protocol"
@@ -28,7 +30,7 @@ type (
 
 const news game.Event[counter] = "news"
 
-var startQuery = act("room", func(c *game.RoomContext) { c.Query(news, counter{}) })
+var startQuery = act("room", func(c *game.RoomContext) { crowd.Query(c, news, counter{}) })
 
 // hookCase is a game that uses one hook. The test joins ann to a room, calls the events "player" and "room" if the game has them, runs
 // trigger, and waits. The hook must have run by then.
@@ -101,12 +103,12 @@ func sharedHookCases[C game.AnyContext](
 			game.OnResult(task, func(_ *counter, _ C, _, _ int, err error) { ranUnless(err) }),
 		},
 		"OnDown": {
-			on(func(c *game.Context, _ game.Address) { _, _ = c.Monitors().Watch(game.Address{Player: "nobody"}) }),
-			game.OnDown(func(*counter, C, game.Down) { ran() }),
+			on(func(c *game.Context, _ game.Address) { _, _ = monitor.Watch(c, game.Address{Player: "nobody"}) }),
+			monitor.OnDown(func(*counter, C, monitor.Down) { ran() }),
 		},
 		"OnFound": {
-			on(func(c *game.Context, _ game.Address) { c.Cluster().Find("ann") }),
-			game.OnFound(func(_ *counter, _ C, _ string, _ bool, err error) { ranUnless(err) }),
+			on(func(c *game.Context, _ game.Address) { monitor.Find(c, "ann") }),
+			monitor.OnFound(func(_ *counter, _ C, _ string, _ bool, err error) { ranUnless(err) }),
 		},
 	}
 }
@@ -115,8 +117,8 @@ func roomHookCases(ran func()) map[string]hookCase {
 	type ctx = *game.RoomContext
 	view := func(s counter, _ ctx) counter { return after(ran, s) }
 	admit := func(*counter, ctx, game.None) error { return after[error](ran, nil) }
-	tally := func(*counter, ctx, game.Tally) { ran() }
-	openRound := act("room", func(c ctx) { c.Round("r").Open(time.Second) })
+	tally := func(*counter, ctx, crowd.Tally) { ran() }
+	openRound := act("room", func(c ctx) { crowd.RoundOf(c, "r").Open(time.Second) })
 	change := act("room", func(ctx) {})
 
 	return map[string]hookCase{
@@ -130,12 +132,12 @@ func roomHookCases(ran func()) map[string]hookCase {
 		"OnTick": {
 			room: roomHooks{act("room", func(c ctx) { c.SetTickInterval(time.Second) }), game.OnTick(func(*counter, ctx) { ran() })},
 		},
-		"OnTally":        {room: roomHooks{openRound, game.OnTally(tally)}},
-		"OnPartialTally": {room: roomHooks{openRound, game.OnPartialTally(time.Second, tally)}},
+		"OnTally":        {room: roomHooks{openRound, crowd.OnTally(tally)}},
+		"OnPartialTally": {room: roomHooks{openRound, crowd.OnPartialTally(time.Second, tally)}},
 		"Waits":          {room: roomHooks{change, game.Waits(func(counter) (time.Time, string) { return time.Time{}, after(ran, "") })}},
-		"Standing":       {room: roomHooks{game.Standing(view)}},
+		"Standing":       {room: roomHooks{crowd.Standing(view)}},
 		"OnQueryResult": {
-			room: roomHooks{startQuery, game.OnQueryResult(news, func(*counter, ctx, counter, game.QueryResult) { ran() })},
+			room: roomHooks{startQuery, crowd.OnQueryResult(news, func(*counter, ctx, counter, crowd.QueryResult) { ran() })},
 		},
 		"OnSpectate": {
 			room:    roomHooks{openToSpectators, game.OnSpectate(admit)},
@@ -144,8 +146,8 @@ func roomHookCases(ran func()) map[string]hookCase {
 		"OnStoppage": {
 			room: roomHooks{
 				openRound,
-				game.OnTally(func(*counter, ctx, game.Tally) {}),
-				game.OnStoppage(func(*counter, ctx, game.Stoppage) { ran() }),
+				crowd.OnTally(func(*counter, ctx, crowd.Tally) {}),
+				crowd.OnStoppage(func(*counter, ctx, crowd.Stoppage) { ran() }),
 			},
 			trigger: func(s *scene) { s.LoseSockets("ann") },
 		},
@@ -168,9 +170,9 @@ func roomHookCases(ran func()) map[string]hookCase {
 				s.restartWith(hookCase{room: roomHooks{game.Upgrade(1, func(*counter, ctx, counter) { ran() })}})
 			},
 		},
-		"LastPayout": {room: roomHooks{game.LastPayout(func(counter) game.Payout { return after(ran, game.Payout{}) })},
+		"LastPayout": {room: roomHooks{crowd.LastPayout(func(counter) crowd.Payout { return after(ran, crowd.Payout{}) })},
 			trigger: func(s *scene) { s.ann.Call(s.lead, branch.TakeEntries, nil) }, needsBranches: true},
-		"Prize": {room: roomHooks{change, game.Prize(func(counter) int64 { return after[int64](ran, 0) })}, needsBranches: true},
+		"Prize": {room: roomHooks{change, crowd.Prize(func(counter) int64 { return after[int64](ran, 0) })}, needsBranches: true},
 		"Lobby": {
 			room:     roomHooks{game.Lobby(func(*counter, ctx, game.Labels) error { return after[error](ran, nil) })},
 			trigger:  func(s *scene) { s.ann.OK("x:", "find", nil) },
@@ -192,8 +194,8 @@ func roomHookCases(ran func()) map[string]hookCase {
 func playerHookCases(ran func()) map[string]hookCase {
 	type ctx = *game.PlayerContext
 	notify := roomHooks{
-		act("room", (*game.RoomContext).PublishStanding),
-		game.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
+		act("room", crowd.PublishStanding),
+		crowd.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
 	}
 	change := act("player", func(c ctx) { c.ExpireAfter(time.Hour) })
 	onOther := func(*counter, ctx, string, game.Payload) (game.Payload, error) {
@@ -206,14 +208,14 @@ func playerHookCases(ran func()) map[string]hookCase {
 		"OnLeave":       {player: playerHooks{game.OnLeave(func(*counter, ctx) { ran() })}, trigger: func(s *scene) { s.ann.End() }},
 		"OnOther":       {player: playerHooks{game.OnOther(onOther)}},
 		"InPlay":        {player: playerHooks{game.InPlay(func(counter) bool { return after(ran, true) })}},
-		"DerivedPushes": {room: notify, player: playerHooks{game.DerivedPushes(func(_ counter, _ ctx, _, _ *counter) { ran() })}},
+		"DerivedPushes": {room: notify, player: playerHooks{crowd.DerivedPushes(func(_ counter, _ ctx, _, _ *counter) { ran() })}},
 		"OnQuery": {
-			room:   roomHooks{startQuery, game.OnQueryResult(news, func(*counter, *game.RoomContext, counter, game.QueryResult) {})},
-			player: playerHooks{game.OnQuery(news, func(counter, ctx, counter, game.Accumulator) { ran() })},
+			room:   roomHooks{startQuery, crowd.OnQueryResult(news, func(*counter, *game.RoomContext, counter, crowd.QueryResult) {})},
+			player: playerHooks{crowd.OnQuery(news, func(counter, ctx, counter, crowd.Accumulator) { ran() })},
 		},
 		"OnStanding": {
 			room:   notify,
-			player: playerHooks{change, game.OnStanding(func(*counter, ctx, *counter) { ran() })},
+			player: playerHooks{change, crowd.OnStanding(func(*counter, ctx, *counter) { ran() })},
 			trigger: func(s *scene) {
 				s.ann.OK(s.joined, "leave", nil)
 				s.hasRun = false // only a standing after the leave counts
@@ -276,7 +278,7 @@ func (s *scene) isBranched() bool {
 func (s *scene) gameOf(c hookCase) game.Game {
 	g := game.Game{Name: "x", Room: game.RoomOf(c.room...), PlayerParts: game.OutliveRoom, Player: game.PlayerOf(c.player...)}
 	if s.isBranched() {
-		return game.Branched(g)
+		return crowd.Branched(g)
 	}
 	return g
 }
@@ -314,11 +316,19 @@ func TestHooks_RunPlainAndBranched(t *testing.T) {
 	}
 }
 
-// declaredHooks returns the result types of the package's exported functions that return a Handler, by the function's name.
-func declaredHooks(t *testing.T) map[string]string {
+// apiDirs has the directories of the packages that declare hooks.
+var apiDirs = []string{".", "crowd", "monitor"}
+
+// declaredHooks returns the result types of the packages' exported functions that return a Handler, by the function's name.
+func declaredHooks(t *testing.T, dirs ...string) map[string]string {
 	t.Helper()
 	hooks := map[string]string{}
-	paths, _ := filepath.Glob("*.go") // the pattern is valid
+	var paths []string
+	for _, dir := range dirs {
+		files, _ := filepath.Glob(filepath.Join(dir, "*.go")) // the pattern is valid
+		paths = append(paths, files...)
+	}
+
 	for _, path := range paths {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
 		if err != nil {
@@ -330,7 +340,7 @@ func declaredHooks(t *testing.T) map[string]string {
 			if !ok || !f.Name.IsExported() || f.Type.Results == nil {
 				continue
 			}
-			if result := types.ExprString(f.Type.Results.List[0].Type); strings.HasPrefix(result, "Handler[") {
+			if result := types.ExprString(f.Type.Results.List[0].Type); strings.HasPrefix(strings.TrimPrefix(result, "game."), "Handler[") {
 				hooks[f.Name.Name] = result
 			}
 		}
@@ -340,7 +350,7 @@ func declaredHooks(t *testing.T) map[string]string {
 
 func TestHooks_EachHasACase(t *testing.T) {
 	cases := hookCases(nil)
-	for hook, result := range declaredHooks(t) {
+	for hook, result := range declaredHooks(t, apiDirs...) {
 		for part, otherContext := range map[string]string{"room": "PlayerContext", "player": "RoomContext"} {
 			name := hook + "/" + part
 			if _, ok := cases[name]; !ok && !strings.Contains(result, otherContext) {
@@ -356,13 +366,16 @@ func TestHooks_EachHasACase(t *testing.T) {
 }
 
 func TestHooks_EachIsInPackageComment(t *testing.T) {
-	doc, err := os.ReadFile("doc.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for hook := range declaredHooks(t) {
-		if !strings.Contains(string(doc), "["+hook+"]") {
-			t.Errorf("doc.go does not list [%s]", hook)
+	for _, dir := range apiDirs {
+		file := filepath.Join(dir, "doc.go")
+		doc, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for hook := range declaredHooks(t, dir) {
+			if !strings.Contains(string(doc), "["+hook+"]") {
+				t.Errorf("%s does not list [%s]", file, hook)
+			}
 		}
 	}
 }
@@ -392,7 +405,7 @@ func TestValidate_RejectsHooksThatCannotRun(t *testing.T) {
 // HasTopic hides the combination from the check at startup, so the runtime has to reject the rooms.
 func TestBranched_InventedLobbyRoomRunsNoHandler(t *testing.T) {
 	const invented = "x:match..1.0"
-	w := gametest.New(t, game.Branched(game.Game{
+	w := gametest.New(t, crowd.Branched(game.Game{
 		Name:        "x",
 		HasTopic:    func(id string) bool { return id != "1..1" },
 		Room:        game.RoomOf(game.Lobby(func(*counter, *game.RoomContext, game.Labels) error { return nil })),

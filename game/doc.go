@@ -35,23 +35,19 @@
 //   - Life cycle: [OnCreate], [OnClose], [OnSession], [Upgrade].
 //   - Members: [Seats], [OnJoin], [OnSpectate], [OnLeave], [OnConnection].
 //   - What clients see: [Sync], [SyncEvery], [View], [OnView], [OnReplay].
-//   - Time: [OnTimer], [OnTick], [OnStoppage], [InPlay].
+//   - Time: [OnTimer], [OnTick], [InPlay].
 //   - Matchmaking: [Lobby], [PrivateRooms], [Matchmaker], [OnQueue].
 //   - Exactly-once messages ([Context.Deliver]): [OnDeliver], [OnDelivered].
-//   - Queries to other parts ([Context.Ask]): [OnAsk], [OnReply].
+//   - Requests to other parts ([Context.Ask]): [OnAsk], [OnReply].
 //   - Slow work ([Task]): [OnResult].
-//   - Crowds: [OnTally], [OnPartialTally], [Standing], [OnStanding], [DerivedPushes], [OnQuery], [OnQueryResult];
-//     with [Branched] also [Prize] and [LastPayout].
-//   - Monitoring: [OnDown], [OnFound], [Waits].
+//   - Reports for operators: [Waits].
 //
-// # Handles
+// A room can also keep leaderboards ([Board]) and large maps ([Table]) beside its state.
 //
-// Features that few games need are behind handles, which come from the context:
+// # What few games need
 //
-//   - [Board] and [Table] store leaderboards and large maps.
-//   - [Round] and [PlayerRound] count the answers of a crowd.
-//   - [Islands] manages the clusters of a very large room.
-//   - [Monitors] watches players, rooms and nodes, and [Cluster] locates them.
+//   - Package [gamed/game/crowd] counts the answers of thousands or millions of players in one room.
+//   - Package [gamed/game/monitor] tells a part when another player, room or node has ended.
 //
 // # Parts
 //

@@ -5,6 +5,7 @@ import (
 	"reflect"
 
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 )
 
 // Event is a name with the type of its payload. Declare it once, and use it wherever a plain name is accepted:
@@ -47,21 +48,21 @@ func (e Event[T]) nameFor(payload any) string {
 }
 
 func (e Event[T]) encodeForClient(v T) Payload {
-	return encodePayload(mustEncoder[T](string(e), codec.Message), &v)
+	return typed.EncodePayload(typed.MustEncoder[T](string(e), codec.Message), &v)
 }
 
 // encodeForPart encodes a payload that is sent to another part, not to a client.
 func (e Event[T]) encodeForPart(v T) Payload {
-	return encodePayload(mustEncoder[T](string(e), codec.Own), &v)
+	return typed.EncodePayload(typed.MustEncoder[T](string(e), codec.Own), &v)
 }
 
 // OnReplay updates a broadcast that a reconnecting member gets late, such as the seconds left. It must be read-only.
 func OnReplay[S, T any](event Event[T], f func(s S, c *RoomContext, old T, isNewest bool) T) Handler[S, *RoomContext] {
-	decode := mustDecoder[T](string(event))
+	decode := typed.MustDecoder[T](string(event))
 	replay := func(s *S, c *RoomContext, old Payload, isNewest bool) Payload {
 		return event.encodeForClient(f(*s, c, decode(old), isNewest))
 	}
-	return Handler[S, *RoomContext]{handlerID{"OnReplay", string(event)}, func(l *handlers[S, *RoomContext]) {
+	return newHandler(handlerID{Kind: "game.OnReplay", Name: string(event)}, func(l *handlers[S, *RoomContext]) {
 		l.replays[string(event)] = replay
-	}}
+	})
 }

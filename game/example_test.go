@@ -75,61 +75,6 @@ func ExampleTask() {
 	// forbidden
 }
 
-// Each player's part counts its vote. The room gets only the sum, however many players there are.
-func ExampleRound_Collect() {
-	type ballot struct {
-		Choice int `limit:"0..1"`
-	}
-	vote := func(hasVoted *bool, c *game.PlayerContext, in ballot) (game.None, error) {
-		if *hasVoted || !c.Round("tea").Add(in.Choice, 1) {
-			return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or the vote is over")
-		}
-		*hasVoted = true
-		return game.None{}, nil
-	}
-
-	end := func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
-		c.Round("tea").Collect()
-		return game.None{}, nil
-	}
-	announce := func(_ *game.None, c *game.RoomContext, sum game.Tally) { c.Broadcast("result", sum.Slots[:2]) }
-
-	w := gametest.New(t, game.Game{
-		Name:        "poll",
-		PlayerParts: game.EndWithRoom,
-		Player:      game.PlayerOf(game.On("vote", vote)),
-		Room:        game.RoomOf(game.On("end", end, game.Role("host")), game.OnTally(announce)),
-	})
-
-	host := w.Player("host")
-	host.OK("poll:", "join", nil)
-	for i := range 5 {
-		w.Player(fmt.Sprint("p", i)).OK("poll:", "vote", ballot{i % 2})
-	}
-
-	host.OK("poll:", "end", nil)
-	fmt.Println(host.Push("result"))
-	w.Player("late").Refused(protocol.CodeTooLate, "poll:", "vote", ballot{1})
-	// Output: poll: result [3,2]
-}
-
-// A player learns when a friend's session ends.
-func ExampleMonitors_Watch() {
-	follow := func(_ *game.None, c *game.PlayerContext, friend string) (game.None, error) {
-		_, err := c.Monitors().Watch(game.Address{Player: friend})
-		return game.None{}, err
-	}
-	gone := func(_ *game.None, c *game.PlayerContext, d game.Down) { c.Push("gone", d.Of.Player+" "+d.Reason) }
-
-	w := gametest.New(t, game.Game{Name: "friends", Player: game.PlayerOf(game.On("follow", follow), game.OnDown(gone))})
-	ann := w.Player("ann")
-	bob := w.Player("bob")
-	ann.OK("friends:", "follow", "bob")
-	bob.End()
-	fmt.Println(ann.Push("gone"))
-	// Output: - gone "bob ended"
-}
-
 // A table that nobody visits any more gives its pot to the last player.
 func ExampleOnClose() {
 	type table struct {
@@ -166,46 +111,6 @@ func ExampleOnClose() {
 	w.Advance(2 * time.Hour)
 	fmt.Println(w.Player("ann").Push("coins"))
 	// Output: - coins 11
-}
-
-// A player asks whether a friend is online.
-func ExampleCluster_Find() {
-	find := func(_ *game.None, c *game.PlayerContext, friend string) (game.None, error) {
-		c.Cluster().Find(friend)
-		return game.None{}, nil
-	}
-	found := func(_ *game.None, c *game.PlayerContext, friend string, isConnected bool, _ error) {
-		c.Push("online", map[string]bool{friend: isConnected})
-	}
-
-	w := gametest.New(t, game.Game{Name: "friends", Player: game.PlayerOf(game.On("find", find), game.OnFound(found))})
-	w.Player("bob")
-	w.Player("ann").OK("friends:", "find", "bob")
-	fmt.Println(w.Player("ann").Push("online"))
-	// Output: - online {"bob":true}
-}
-
-// A status page reports the first failure on a node, whether of the whole node or of its first worker.
-func ExampleMonitors_WatchNode() {
-	type monitors struct{ Node, Worker uint64 }
-	watch := func(m *monitors, c *game.PlayerContext, node string) (_ game.None, err error) {
-		if m.Node, err = c.Monitors().WatchNode(node); err == nil {
-			m.Worker, err = c.Monitors().WatchWorker(node, 0)
-		}
-		return game.None{}, err
-	}
-	report := func(m *monitors, c *game.PlayerContext, d game.Down) {
-		c.Monitors().Unwatch(m.Node)
-		c.Monitors().Unwatch(m.Worker)
-		c.Push("down", d.Node+" "+d.Reason)
-	}
-
-	w := gametest.New(t, game.Game{Name: "status", Player: game.PlayerOf(game.On("watch", watch), game.OnDown(report))})
-	w.Player("ann").OK("status:", "watch", "n2")
-	w.WorkerDown("n2", 0)
-	w.NodeDown("n2")
-	fmt.Println(w.Player("ann").Pushes())
-	// Output: [- down "n2 crashed"]
 }
 
 // The others see whose connection has dropped.

@@ -8,20 +8,26 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
-	"gamed/internal/wire"
+	"gamed/internal/part/typed"
 	"gamed/internal/wire/delta"
 )
 
 // Handler is one function of a part whose state is S. Pass it to [RoomOf] or [PlayerOf].
 type Handler[S any, C AnyContext] struct {
-	id       handlerID
-	register func(*handlers[S, C])
+	privateHandler[S, C]
+	register func(*handlers[S, C]) // nil if package crowd or monitor has made the handler
 }
 
-// handlerID names a handler: the function of this package that made it, and its event, timer or task.
-type handlerID struct{ kind, name string }
+// privateHandler is an alias so that the field which embeds it is not exported.
+type privateHandler[S, C any] = typed.Handler[S, C]
 
-func (h handlerID) String() string { return strings.TrimSpace("game." + h.kind + " " + h.name) }
+func newHandler[S any, C AnyContext](id handlerID, register func(*handlers[S, C])) Handler[S, C] {
+	h := Handler[S, C]{register: register}
+	typed.Declare(&h, id, nil)
+	return h
+}
+
+type handlerID = typed.HandlerID
 
 // Rule determines who may send an event. The default is Members in a room, and Anyone in a player part.
 type Rule string
@@ -64,17 +70,17 @@ func clientHandler[S any, C AnyContext](h *eventHandler[S, C], rules []Rule) Han
 	case len(rules) == 1:
 		h.rule = rules[0]
 	}
-	return Handler[S, C]{handlerID{"On", h.event}, func(l *handlers[S, C]) { l.events[h.event] = h }}
+	return newHandler(handlerID{Kind: "game.On", Name: h.event}, func(l *handlers[S, C]) { l.events[h.event] = h })
 }
 
 // OnOther handles client events that have no handler, which would otherwise go to the room. The payload is valid only during the call.
 func OnOther[S any](f func(s *S, c *PlayerContext, event string, in Payload) (Payload, error)) Handler[S, *PlayerContext] {
-	return Handler[S, *PlayerContext]{handlerID{kind: "OnOther"}, func(l *handlers[S, *PlayerContext]) { l.onOther = f }}
+	return newHandler(handlerID{Kind: "game.OnOther"}, func(l *handlers[S, *PlayerContext]) { l.onOther = f })
 }
 
 // OnCreate runs before the first handler of a new part. If that handler fails, the part is not created.
 func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{handlerID{kind: "OnCreate"}, func(l *handlers[S, C]) { l.onCreate = f }}
+	return newHandler(handlerID{Kind: "game.OnCreate"}, func(l *handlers[S, C]) { l.onCreate = f })
 }
 
 // OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion is
@@ -83,19 +89,19 @@ func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 // In a player part that has state, it also runs when the player is erased, or expires as a guest. Use it to remove the name from your
 // leaderboards.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
+	return newHandler(handlerID{Kind: "game.OnClose"}, func(l *handlers[S, C]) { l.onClose = f })
 }
 
 // OnSession runs when the player's session begins and ends, in the part of the topic without an id, such as "friends:".
 func OnSession[S any](f func(s *S, c *PlayerContext, isOnline bool)) Handler[S, *PlayerContext] {
-	return Handler[S, *PlayerContext]{handlerID{kind: "OnSession"}, func(l *handlers[S, *PlayerContext]) { l.onSession = f }}
+	return newHandler(handlerID{Kind: "game.OnSession"}, func(l *handlers[S, *PlayerContext]) { l.onSession = f })
 }
 
 // OnJoin runs when a player has taken a seat. An error rejects the join. Spectators go through [OnSpectate] instead. Every room has the
 // events "join" and "leave".
 func OnJoin[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
 	h := newJoinHandler(f)
-	return Handler[S, *RoomContext]{handlerID{kind: "OnJoin"}, func(l *handlers[S, *RoomContext]) { l.onJoin = h }}
+	return newHandler(handlerID{Kind: "game.OnJoin"}, func(l *handlers[S, *RoomContext]) { l.onJoin = h })
 }
 
 func newJoinHandler[S, In any](f func(*S, *RoomContext, In) error) *eventHandler[S, *RoomContext] {
@@ -109,14 +115,14 @@ func newJoinHandler[S, In any](f func(*S, *RoomContext, In) error) *eventHandler
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	mustBeMap[Out]("View")
 	h := newReadOnlyHandler("View", fromClients, func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
-	return Handler[S, *RoomContext]{handlerID{kind: "View"}, func(l *handlers[S, *RoomContext]) { l.view = h }}
+	return newHandler(handlerID{Kind: "game.View"}, func(l *handlers[S, *RoomContext]) { l.view = h })
 }
 
 // OnView lets the player part transform the room's [View] before the client receives it.
 func OnView[S, In, Out any](f func(*S, *PlayerContext, In) Out) Handler[S, *PlayerContext] {
 	mustBeMap[Out]("OnView")
 	h := newEventHandler("OnView", fromView, func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
-	return Handler[S, *PlayerContext]{handlerID{kind: "OnView"}, func(l *handlers[S, *PlayerContext]) { l.view = h }}
+	return newHandler(handlerID{Kind: "game.OnView"}, func(l *handlers[S, *PlayerContext]) { l.view = h })
 }
 
 func mustBeMap[T any](kind string) {
@@ -129,24 +135,24 @@ func mustBeMap[T any](kind string) {
 //
 // The room's OnLeave does not run for [Spectators], or after [RoomContext.Remove].
 func OnLeave[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{handlerID{kind: "OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f }}
+	return newHandler(handlerID{Kind: "game.OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f })
 }
 
 // OnConnection runs when a member's connection drops, and when the member reconnects. A crash may lose the event: use it only for what
 // others see.
 func OnConnection[S any](f func(s *S, c *RoomContext, isConnected bool)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{handlerID{kind: "OnConnection"}, func(l *handlers[S, *RoomContext]) { l.onConnection = f }}
+	return newHandler(handlerID{Kind: "game.OnConnection"}, func(l *handlers[S, *RoomContext]) { l.onConnection = f })
 }
 
 // OnTimer runs when the timer of [Context.After] fires.
 func OnTimer[S any, C AnyContext](name string, f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{handlerID{"OnTimer", name}, func(l *handlers[S, C]) { l.timers[name] = f }}
+	return newHandler(handlerID{Kind: "game.OnTimer", Name: name}, func(l *handlers[S, C]) { l.timers[name] = f })
 }
 
 // OnTick runs at each tick of [RoomContext.SetTickInterval]. If f panics, the tick is rolled back together with the casts since the state
 // was last saved.
 func OnTick[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{handlerID{kind: "OnTick"}, func(l *handlers[S, *RoomContext]) { l.onTick = f }}
+	return newHandler(handlerID{Kind: "game.OnTick"}, func(l *handlers[S, *RoomContext]) { l.onTick = f })
 }
 
 // The events that every room has.
@@ -158,6 +164,7 @@ const (
 // handlers are the functions of one kind of part. They are immutable after startup.
 type handlers[S any, C AnyContext] struct {
 	declared      map[handlerID]bool
+	hooks         typed.Hooks[S, C]
 	stateCodec    *codec.Codec
 	zeroStateHash uint64 // the hash of a new part's state, see typedPart.stateHash
 	isStateless   bool
@@ -167,10 +174,7 @@ type handlers[S any, C AnyContext] struct {
 	events          map[string]*eventHandler[S, C] // client events
 	receivers       map[string]*eventHandler[S, C]
 	askHandlers     map[string]*eventHandler[S, C]
-	outcomes        map[handlerID]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
-	payloadCheckers map[handlerID]payloadChecker                                   // of OnDeliver and OnDelivered
-	queries         map[string]func(*S, C, *part.SharedValue, Accumulator)
-	queryResults    map[string]func(*S, C, Payload, QueryResult)
+	payloadCheckers map[handlerID]payloadChecker // of OnDeliver and OnDelivered
 	replays         map[string]func(s *S, c C, old Payload, isNewest bool) Payload
 	timers          map[string]func(*S, C)
 	tasks           map[string]*part.Task
@@ -180,16 +184,7 @@ type handlers[S any, C AnyContext] struct {
 	onSession, onConnection            func(*S, C, bool)
 	isInPlay                           func(S) bool
 	onOther                            func(*S, C, string, Payload) (Payload, error)
-	onMonitorDown                      func(*S, C, Down)
-	onTally                            func(*S, C, Tally)
-	tallyTimeout                       time.Duration // set by OnPartialTally
-	encodeStanding                     func(*S, C) Payload
-	onStanding                         func(*S, C)
-	derivePushes                       func(s *S, c C, since *part.SharedValue)
-	onStoppage                         func(*S, C, Stoppage)
 	describeWait                       func(S) (since time.Time, what string)
-	prize                              func(S) int64
-	lastPayout                         func(S) Payout
 	seating                            func(S) Seating
 	onPrivateOpen                      func(*S, C, Labels) error // nil: the game has no private rooms
 	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby
@@ -205,7 +200,8 @@ type handlers[S any, C AnyContext] struct {
 func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 	l := &handlers[S, C]{
 		declared:        map[handlerID]bool{},
-		stateCodec:      mustCodec[S]("state", codec.State),
+		hooks:           typed.NewHooks[S, C](),
+		stateCodec:      typed.MustCodec[S]("state", codec.State),
 		isStateless:     reflect.TypeFor[S]().Size() == 0,
 		version:         1,
 		upgrades:        map[int]upgradeFunc[S, C]{},
@@ -213,20 +209,23 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		events:          map[string]*eventHandler[S, C]{},
 		receivers:       map[string]*eventHandler[S, C]{},
 		askHandlers:     map[string]*eventHandler[S, C]{},
-		outcomes:        map[handlerID]func(*S, C, Payload, Payload, error){},
-		queries:         map[string]func(*S, C, *part.SharedValue, Accumulator){},
-		queryResults:    map[string]func(*S, C, Payload, QueryResult){},
 		replays:         map[string]func(*S, C, Payload, bool) Payload{},
 		timers:          map[string]func(*S, C){},
 		tasks:           map[string]*part.Task{},
 	}
 
 	for _, h := range list {
-		if l.declared[h.id] {
-			panic(fmt.Sprintf("game: two handlers for %v", h.id))
+		id, setHook := typed.Declaration(h.privateHandler)
+		if l.declared[id] {
+			panic(fmt.Sprintf("game: two handlers for %v", id))
 		}
-		l.declared[h.id] = true
-		h.register(l)
+
+		l.declared[id] = true
+		if setHook != nil {
+			setHook(&l.hooks)
+		} else {
+			h.register(l)
+		}
 	}
 
 	if l.appendSyncView != nil && l.events[delta.Event] != nil {
@@ -278,19 +277,19 @@ var (
 func newEventHandler[S any, C AnyContext, In, Out any](
 	event string, from payloadSource, f func(*S, C, In) (Out, error),
 ) *eventHandler[S, C] {
-	in := mustCodec[In](event, from.use)
-	out := mustEncoder[Out](event, from.use)
+	in := typed.MustCodec[In](event, from.use)
+	out := typed.MustEncoder[Out](event, from.use)
 	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
 	call := func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error) {
 		var v In
-		if _, err := decodePayload(in, p, &v, from.mode); err != nil {
+		if _, err := typed.DecodePayload(in, p, &v, from.mode); err != nil {
 			return nil, err, nil
 		}
 		result, err := f(s, c, v)
 		if err != nil {
 			return nil, nil, err
 		}
-		return encodePayload(out, &result), nil, nil
+		return typed.EncodePayload(out, &result), nil, nil
 	}
 	return &eventHandler[S, C]{event: event, signature: signature, call: call}
 }
@@ -301,48 +300,4 @@ func newReadOnlyHandler[S any, C AnyContext, In, Out any](
 	h := newEventHandler(event, from, func(s *S, c C, in In) (Out, error) { return f(*s, c, in) })
 	h.isReadOnly = true
 	return h
-}
-
-func encodePayload[T any](c *codec.Codec, v *T) Payload {
-	return codec.Append(c, make([]byte, 0, 64), v)
-}
-
-// decodePayload decodes a payload, which may be JSON.
-func decodePayload[T any](c *codec.Codec, p Payload, v *T, mode codec.Mode) (unknownKeys int, err error) {
-	b, err := wire.Normalize(p)
-	if err != nil {
-		return 0, fmt.Errorf("payload: %w", err)
-	}
-	return codec.Read(c, b, v, mode)
-}
-
-// mustDecoder returns a function that decodes what the game itself has encoded. That fails only if the type has changed since, and panics
-// then.
-func mustDecoder[T any](event string) func(Payload) T {
-	c := mustCodec[T](event, codec.Own)
-	return func(p Payload) (v T) {
-		if _, err := decodePayload(c, p, &v, codec.Unchecked); err != nil {
-			panic(fmt.Sprintf("game: %s was sent with a different type than %T: %v", event, v, err))
-		}
-		return v
-	}
-}
-
-// mustEncoder panics when a type cannot be encoded, so that the mistake surfaces at startup and not on the first message.
-func mustEncoder[T any](event string, use codec.Use) *codec.Codec {
-	c, err := codec.For(reflect.TypeFor[T](), use)
-	if err != nil {
-		panic("game: " + event + ": " + err.Error())
-	}
-	return c
-}
-
-// mustCodec is mustEncoder for a type that is also decoded.
-func mustCodec[T any](event string, use codec.Use) *codec.Codec {
-	c := mustEncoder[T](event, use)
-	if !c.CanRead() {
-		panic(fmt.Sprintf("game: %s: %s has a field of type any, and the server cannot decode it: use a struct or game.Payload",
-			event, reflect.TypeFor[T]()))
-	}
-	return c
 }

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
+	"gamed/game/monitor"
 	"gamed/protocol"
 )
 
@@ -157,8 +159,8 @@ func TestPlayerPart_NotifiedOfEveryMembershipEnd(t *testing.T) {
 
 func TestFind(t *testing.T) {
 	w := gametest.New(t, game.Game{Name: "x", Player: game.PlayerOf(
-		act("find", func(c *game.PlayerContext) { c.Cluster().Find("bob") }),
-		game.OnFound(func(_ *counter, c *game.PlayerContext, player string, isConnected bool, err error) {
+		act("find", func(c *game.PlayerContext) { monitor.Find(c, "bob") }),
+		monitor.OnFound(func(_ *counter, c *game.PlayerContext, player string, isConnected bool, err error) {
 			c.Push(player, []bool{err == nil, isConnected})
 		}),
 	)})
@@ -192,17 +194,17 @@ func TestCatchUp_LimitedToOncePerSecond(t *testing.T) {
 	requests := 0
 	w := gametest.New(t, game.Game{
 		Name: "x",
-		Room: game.RoomOf(act("add", func(*game.RoomContext) {}), game.Standing(func(s counter, _ *game.RoomContext) counter {
+		Room: game.RoomOf(act("add", func(*game.RoomContext) {}), crowd.Standing(func(s counter, _ *game.RoomContext) counter {
 			requests++
 			return s
 		})),
 		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
 			game.On("get", func(_ *counter, c *game.PlayerContext, _ game.None) (counter, error) {
-				if c.CatchUp() {
+				if crowd.CatchUp(c) {
 					return counter{-1}, nil
 				}
-				return counter{game.ReadStanding[counter](c).Count + int(c.Age().Seconds())}, nil
+				return counter{crowd.ReadStanding[counter](c).Count + int(c.Age().Seconds())}, nil
 			}),
 		),
 	})
@@ -225,11 +227,11 @@ func TestPeek_LeavesRoundOpen(t *testing.T) {
 	w := gametest.New(t, game.Game{
 		Name:        "x",
 		PlayerParts: game.OutliveRoom,
-		Player:      game.PlayerOf(act("vote", func(c *game.PlayerContext) { c.Push("counts", c.Round("r").Add(3, 2)) })),
+		Player:      game.PlayerOf(act("vote", func(c *game.PlayerContext) { c.Push("counts", crowd.Add(c, "r", 3, 2)) })),
 		Room: game.RoomOf(
-			act("peek", func(c *game.RoomContext) { c.Round("r").Peek() }),
-			act("collect", func(c *game.RoomContext) { c.Round("r").Collect() }),
-			game.OnTally(func(_ *counter, c *game.RoomContext, t game.Tally) {
+			act("peek", func(c *game.RoomContext) { crowd.RoundOf(c, "r").Peek() }),
+			act("collect", func(c *game.RoomContext) { crowd.RoundOf(c, "r").Collect() }),
+			crowd.OnTally(func(_ *counter, c *game.RoomContext, t crowd.Tally) {
 				c.Broadcast(t.Round, []any{t.Slots[3], t.IsFinal})
 			}),
 		),
@@ -274,8 +276,8 @@ func TestTask_AfterCrash(t *testing.T) {
 func TestAction_FailsWithoutHandler(t *testing.T) {
 	task := &game.Task[int, int]{Name: "t"}
 	for name, action := range map[string]func(c *game.RoomContext){
-		"Collect": func(c *game.RoomContext) { c.Round("r").Collect() },
-		"Monitor": func(c *game.RoomContext) { _, _ = c.Monitors().Watch(game.Address{Player: "bob"}) },
+		"Collect": func(c *game.RoomContext) { crowd.RoundOf(c, "r").Collect() },
+		"Monitor": func(c *game.RoomContext) { _, _ = monitor.Watch(c, game.Address{Player: "bob"}) },
 		"Ask":     func(c *game.RoomContext) { c.Ask(game.Address{Topic: "x:other"}, "q", nil) },
 		"Start":   func(c *game.RoomContext) { _ = task.Start(c, 1) },
 	} {

@@ -8,7 +8,7 @@ package game
 // result applies while the player is a member of the topic. In the topic without an id, such as "cards:", it also applies whenever the part
 // has state.
 func InPlay[S any](f func(S) bool) Handler[S, *PlayerContext] {
-	return Handler[S, *PlayerContext]{handlerID{kind: "InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f }}
+	return newHandler(handlerID{Kind: "game.InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f })
 }
 
 // IsInPlay implements part.Player.

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 )
 
 // oddGame has a player in play while the count is odd.
 func oddGame() game.Game {
-	return game.Branched(game.Game{Name: "x", Room: game.RoomOf[counter](), PlayerParts: game.OutliveRoom, Player: game.PlayerOf(
+	return crowd.Branched(game.Game{Name: "x", Room: game.RoomOf[counter](), PlayerParts: game.OutliveRoom, Player: game.PlayerOf(
 		act("add", func(*game.PlayerContext) {}),
 		game.InPlay(func(s counter) bool { return s.Count%2 == 1 }),
 	)})

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
+	"gamed/game/monitor"
 	"gamed/protocol"
 )
 
@@ -132,10 +134,10 @@ func sharedContextCases() map[string]contextCase[*game.Context] {
 		"Now":                  reads(everywhere, func(c ctx) any { return c.Now().Round(time.Second).Unix() }),
 		"Age":                  reads(everywhere, func(c ctx) any { return c.Age() }),
 		"Rand":                 reads(everywhere, func(c ctx) any { return c.Rand().Uint64() > 0 }),
-		"Cluster.Locate":       reads(everywhere, func(c ctx) any { return c.Cluster().Locate(otherRoom) }),
+		"Cluster.Locate":       reads(everywhere, func(c ctx) any { return monitor.Locate(c, otherRoom) }),
 		"Log":                  does(everywhere, func(c ctx) { c.Log().Debug("called") }),
 		"Audit":                does(everywhere, func(c ctx) { c.Audit("called") }),
-		"Cluster.Find":         does(onLead, func(c ctx) { c.Cluster().Find("ann") }),
+		"Cluster.Find":         does(onLead, func(c ctx) { monitor.Find(c, "ann") }),
 		"After":                does(onLead, func(c ctx) { c.After("timer", time.Second) }),
 		"Cancel":               does(onLead, func(c ctx) { c.Cancel("timer") }),
 		"Durable":              does(onLead, ctx.Durable),
@@ -146,10 +148,10 @@ func sharedContextCases() map[string]contextCase[*game.Context] {
 		"Deliver":              does(onLead, func(c ctx) { c.Deliver(otherRoom, news, counter{}) }),
 		"KeepDeadLetter":       does(everywhere, ctx.KeepDeadLetter),
 		"Ask":                  does(onLead, func(c ctx) { c.Ask(otherRoom, news, counter{}) }),
-		"Monitors.Watch":       does(onLead, func(c ctx) { _, _ = c.Monitors().Watch(game.Address{Player: "nobody"}) }),
-		"Monitors.WatchNode":   does(onLead, func(c ctx) { _, _ = c.Monitors().WatchNode("none") }),
-		"Monitors.WatchWorker": does(onLead, func(c ctx) { _, _ = c.Monitors().WatchWorker("none", 0) }),
-		"Monitors.Unwatch":     does(onLead, func(c ctx) { c.Monitors().Unwatch(1) }),
+		"Monitors.Watch":       does(onLead, func(c ctx) { _, _ = monitor.Watch(c, game.Address{Player: "nobody"}) }),
+		"Monitors.WatchNode":   does(onLead, func(c ctx) { _, _ = monitor.WatchNode(c, "none") }),
+		"Monitors.WatchWorker": does(onLead, func(c ctx) { _, _ = monitor.WatchWorker(c, "none", 0) }),
+		"Monitors.Unwatch":     does(onLead, func(c ctx) { monitor.Unwatch(c, 1) }),
 	}
 }
 
@@ -157,22 +159,22 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 	type ctx = *game.RoomContext
 	cases := map[string]contextCase[ctx]{
 		"MemberCount":            reads(everywhere, func(c ctx) any { return c.MemberCount() }),
-		"Displaced":              reads(everywhere, func(c ctx) any { return c.Displaced() }),
-		"Islands.Lag":            reads(everywhere, func(c ctx) any { return c.Islands().Lag().Round(time.Second) }),
-		"Islands.ClockOffset":    reads(everywhere, func(c ctx) any { return c.Islands().ClockOffset().Round(time.Second) }),
-		"Islands.LastPayout":     reads(onLead, func(c ctx) any { return c.Islands().LastPayout() }),
-		"Round.Status":           reads(everywhere, func(c ctx) any { return c.Round("vote").Status().Left.Round(time.Second) }),
+		"Displaced":              reads(everywhere, func(c ctx) any { return crowd.CountDisplaced(c) }),
+		"Islands.Lag":            reads(everywhere, func(c ctx) any { return crowd.Lag(c).Round(time.Second) }),
+		"Islands.ClockOffset":    reads(everywhere, func(c ctx) any { return crowd.ClockOffset(c).Round(time.Second) }),
+		"Islands.LastPayout":     reads(onLead, func(c ctx) any { return crowd.ReportedPayout(c) }),
+		"Round.Status":           reads(everywhere, func(c ctx) any { return crowd.RoundOf(c, "vote").Status().Left.Round(time.Second) }),
 		"Unlist":                 does(everywhere, ctx.Unlist),
 		"Send":                   does(onLead|inBranch, func(c ctx) { c.Send("ann", news, counter{}) }),
 		"Members":                reads(0, func(c ctx) any { return slices.Collect(c.Members()) }),
-		"BranchMembers":          reads(inBranch, func(c ctx) any { return slices.Collect(c.BranchMembers()) }),
+		"BranchMembers":          reads(inBranch, func(c ctx) any { return slices.Collect(crowd.BranchMembers(c)) }),
 		"HasMember":              reads(inBranch, func(c ctx) any { return c.HasMember("ann") }),
 		"Remove":                 reads(inBranch, func(c ctx) any { return c.Remove("ann") }),
 		"Group":                  reads(inBranch, func(c ctx) any { return c.Group("ann") }),
 		"Claim":                  reads(everywhere, func(c ctx) any { return c.Claim("name") }),
 		"OwnGroup":               reads(inBranch, func(c ctx) any { return c.OwnGroup() }),
 		"GroupLen":               reads(0, func(c ctx) any { return c.GroupLen("red") }),
-		"BranchGroupLen":         reads(inBranch, func(c ctx) any { return c.BranchGroupLen("red") }),
+		"BranchGroupLen":         reads(inBranch, func(c ctx) any { return crowd.BranchGroupLen(c, "red") }),
 		"Offset":                 reads(inBranch, func(c ctx) any { return c.Offset() }),
 		"SetGroup":               does(inBranch, func(c ctx) { c.SetGroup("ann", "blue") }),
 		"PlayTimeLeft":           reads(onLead, func(c ctx) any { return c.PlayTimeLeft("timer").Round(time.Second) }),
@@ -181,26 +183,26 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 		"Task.Start":             reads(onLead, func(c ctx) any { return layoutTask.Start(c, 0) }),
 		"Task.Stop":              does(onLead, func(c ctx) { layoutTask.Stop(c, 0) }),
 		"Broadcast":              does(onLead, func(c ctx) { c.Broadcast(news, counter{}) }),
-		"BroadcastCorked":        does(onLead, func(c ctx) { c.BroadcastCorked(news, counter{}) }),
+		"BroadcastCorked":        does(onLead, func(c ctx) { crowd.BroadcastCorked(c, news, counter{}) }),
 		"Broadcast.To":           does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.To("red")) }),
 		"Broadcast.Except":       does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.Except("ann")) }),
 		"AfterPlay":              does(onLead, func(c ctx) { c.AfterPlay("timer", time.Second) }),
 		"SetTickInterval":        does(onLead, func(c ctx) { c.SetTickInterval(7 * time.Second) }),
-		"PublishStanding":        does(onLead, ctx.PublishStanding),
-		"PublishStandingQuietly": does(onLead, ctx.PublishStandingQuietly),
-		"Mirror":                 does(onLead, func(c ctx) { c.Mirror(counter{Count: 8}) }),
-		"Mirrored":               reads(everywhere, func(c ctx) any { return game.Mirrored[counter](c) }),
-		"Query":                  does(onLead, func(c ctx) { c.Query(news, counter{}) }),
-		"Scan":                   does(onLead, func(c ctx) { c.Scan(news, counter{}, game.Cursor{Width: 1 << 48}) }),
+		"PublishStanding":        does(onLead, crowd.PublishStanding),
+		"PublishStandingQuietly": does(onLead, crowd.PublishStandingQuietly),
+		"Mirror":                 does(onLead, func(c ctx) { crowd.Mirror(c, counter{Count: 8}) }),
+		"Mirrored":               reads(everywhere, func(c ctx) any { return crowd.Mirrored[counter](c) }),
+		"Query":                  does(onLead, func(c ctx) { crowd.Query(c, news, counter{}) }),
+		"Scan":                   does(onLead, func(c ctx) { crowd.Scan(c, news, counter{}, crowd.Cursor{Width: 1 << 48}) }),
 		"NewRound": reads(onLead, func(c ctx) any {
-			round := c.NewRound()
+			round := crowd.NewRound(c)
 			round.Open(time.Minute)
 			return round.Status().Left
 		}),
-		"Round.Open":    does(onLead, func(c ctx) { c.Round("next").Open(time.Second) }),
-		"Round.Shorten": does(onLead, func(c ctx) { c.Round("vote").Shorten(0) }),
-		"Round.Collect": does(onLead, func(c ctx) { c.Round("vote").Collect() }),
-		"Round.Peek":    does(onLead, func(c ctx) { c.Round("vote").Peek() }),
+		"Round.Open":    does(onLead, func(c ctx) { crowd.RoundOf(c, "next").Open(time.Second) }),
+		"Round.Shorten": does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Shorten(0) }),
+		"Round.Collect": does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Collect() }),
+		"Round.Peek":    does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Peek() }),
 		"Invite":        reads(0, func(c ctx) any { return c.Invite("eve", time.Second) }),
 		"List":          does(0, func(c ctx) { c.List(game.Labels{}) }),
 	}
@@ -221,12 +223,12 @@ func playerContextCases() map[string]func(*game.PlayerContext) any {
 		"OfflineSince":   func(c ctx) any { return c.OfflineSince() },
 		"IsMember":       func(c ctx) any { return c.IsMember() },
 		"IsSpectator":    func(c ctx) any { return c.IsSpectator() },
-		"CatchUp":        func(c ctx) any { return c.CatchUp() },
-		"ReadStanding":   func(c ctx) any { return *game.ReadStanding[counter](c) },
-		"Round.Add":      func(c ctx) any { return c.Round("vote").Add(1, 5) },
-		"Round.SetScore": func(c ctx) any { return c.Round("vote").SetScore(5, "Ann") },
+		"CatchUp":        func(c ctx) any { return crowd.CatchUp(c) },
+		"ReadStanding":   func(c ctx) any { return *crowd.ReadStanding[counter](c) },
+		"Round.Add":      func(c ctx) any { return crowd.Add(c, "vote", 1, 5) },
+		"Round.SetScore": func(c ctx) any { return crowd.SetScore(c, "vote", 5, "Ann") },
 		"Task.Start":     func(c ctx) any { return layoutTask.Start(c, 0) },
-		"Settle":         does(everywhere, func(c ctx) { c.Settle() }).use,
+		"Settle":         does(everywhere, func(c ctx) { crowd.Settle(c) }).use,
 		"Push":           does(everywhere, func(c ctx) { c.Push(news, counter{}) }).use,
 	}
 	for name, shared := range sharedContextCases() {
@@ -248,8 +250,8 @@ func loggedHooks[C game.AnyContext](event string, use func(C) any, log func(...a
 		game.OnAsk(news, func(counter, C, counter) (int, error) { return 7, nil }),
 		game.OnReply(news, func(_ *counter, _ C, _ counter, n int, err error) { log("reply", n, err) }),
 		game.OnResult(layoutTask, func(_ *counter, _ C, _, n int, err error) { log("result", n, err) }),
-		game.OnDown(func(*counter, C, game.Down) { log("down") }),
-		game.OnFound(func(_ *counter, _ C, _ string, isConnected bool, err error) { log("found", isConnected, err) }),
+		monitor.OnDown(func(*counter, C, monitor.Down) { log("down") }),
+		monitor.OnFound(func(_ *counter, _ C, _ string, isConnected bool, err error) { log("found", isConnected, err) }),
 	}
 }
 
@@ -257,31 +259,31 @@ func loggedGame(inRoom func(*game.RoomContext) any, inPlayer func(*game.PlayerCo
 	type ctx = *game.RoomContext
 	room := append(loggedHooks("room", inRoom, log),
 		act("prepare", func(c ctx) {
-			c.Round("vote").Open(20 * time.Second)
+			crowd.RoundOf(c, "vote").Open(20 * time.Second)
 			c.AfterPlay("timer", 18*time.Second)
 			c.Board("board").Set("ann", 1)
 			game.TableOf[int](c, "table").Put("ann", 1)
-			c.Mirror(counter{Count: 7})
-			c.PublishStanding()
+			crowd.Mirror(c, counter{Count: 7})
+			crowd.PublishStanding(c)
 			c.Broadcast(news, counter{})
 		}),
 		game.OnJoin(func(_ *counter, c ctx, _ game.None) error {
 			return after[error](func() { c.SetGroup(c.Player(), "red") }, nil)
 		}),
 		game.Read("group", func(_ counter, c ctx, _ game.None) (out struct{ Red, Mirrored int }, _ error) {
-			out.Red = c.BranchGroupLen("red")
-			out.Mirrored = game.Mirrored[counter](c).Count
+			out.Red = crowd.BranchGroupLen(c, "red")
+			out.Mirrored = crowd.Mirrored[counter](c).Count
 			return out, nil
 		}),
-		game.Standing(func(s counter, _ ctx) counter { return s }),
+		crowd.Standing(func(s counter, _ ctx) counter { return s }),
 		game.OnTick(func(*counter, ctx) { log("tick") }),
-		game.OnTally(func(_ *counter, _ ctx, t game.Tally) { log("tally", t.Round, t.IsFinal, t.Slots[:2], t.Best) }),
-		game.OnQueryResult(news, func(_ *counter, _ ctx, _ counter, r game.QueryResult) { log("rows", r.Rows) }))
+		crowd.OnTally(func(_ *counter, _ ctx, t crowd.Tally) { log("tally", t.Round, t.IsFinal, t.Slots[:2], t.Best) }),
+		crowd.OnQueryResult(news, func(_ *counter, _ ctx, _ counter, r crowd.QueryResult) { log("rows", r.Rows) }))
 	player := append(loggedHooks("player", inPlayer, log),
-		act("vote", func(c *game.PlayerContext) { c.Round("vote").Add(0, 1) }),
-		game.OnStanding(func(_ *counter, _ *game.PlayerContext, s *counter) { log("standing", *s) }),
-		game.OnQuery(news, func(_ counter, c *game.PlayerContext, _ counter, sum game.Accumulator) { sum.AddRow(c.Player()) }))
-	return game.Branched(game.Game{Name: "x", Room: game.RoomOf(room...), Player: game.PlayerOf(player...), PlayerParts: game.OutliveRoom})
+		act("vote", func(c *game.PlayerContext) { crowd.Add(c, "vote", 0, 1) }),
+		crowd.OnStanding(func(_ *counter, _ *game.PlayerContext, s *counter) { log("standing", *s) }),
+		crowd.OnQuery(news, func(_ counter, c *game.PlayerContext, _ counter, sum crowd.Accumulator) { sum.AddRow(c.Player()) }))
+	return crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(room...), Player: game.PlayerOf(player...), PlayerParts: game.OutliveRoom})
 }
 
 // observe calls a handler that uses the function of this name. It returns the call's code, and all that the game and the member Ann saw.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -28,18 +29,18 @@ func newParty(t *testing.T, lifetime game.PartLifetime) *party {
 
 func (p *party) game(lifetime game.PartLifetime) game.Game {
 	vote := func(s *counter, c *game.PlayerContext, _ game.None) (none game.None, _ error) {
-		if s.Count > 0 || !c.Round("1").Add(0, 1) {
+		if s.Count > 0 || !crowd.Add(c, "1", 0, 1) {
 			return none, game.Refuse(protocol.CodeTooLate, "you have voted")
 		}
 		s.Count++
 		return none, nil
 	}
 
-	return game.Branched(game.Game{
+	return crowd.Branched(game.Game{
 		Name: "x",
 		Room: game.RoomOf(
-			act("open", func(c *game.RoomContext) { c.Round("1").Open(time.Second) }),
-			act("poll", func(c *game.RoomContext) { c.Round("1").Open(30 * time.Second) }),
+			act("open", func(c *game.RoomContext) { crowd.RoundOf(c, "1").Open(time.Second) }),
+			act("poll", func(c *game.RoomContext) { crowd.RoundOf(c, "1").Open(30 * time.Second) }),
 			act("sms", func(c *game.RoomContext) { c.Deliver(game.Address{Player: "ann", Topic: c.Topic()}, "sms", nil) }),
 			act("end", func(c *game.RoomContext) {
 				c.Broadcast("over", nil)
@@ -48,7 +49,7 @@ func (p *party) game(lifetime game.PartLifetime) game.Game {
 			act("pay", func(c *game.RoomContext) {
 				c.Deliver(game.Address{Player: "ann", Topic: c.Topic()}, news, counter{Count: 10})
 			}),
-			game.OnTally(func(_ *counter, _ *game.RoomContext, t game.Tally) { p.result = t.Slots[0] }),
+			crowd.OnTally(func(_ *counter, _ *game.RoomContext, t crowd.Tally) { p.result = t.Slots[0] }),
 			game.View(func(s counter, _ *game.RoomContext) counter { return s }),
 			game.Sync(func(s counter, _ *game.RoomContext) counter { return s }),
 		),

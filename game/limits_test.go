@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -93,10 +94,10 @@ func TestTimer_FailingBacksOff(t *testing.T) {
 
 func TestStanding_TooLargeUndoesItsHandler(t *testing.T) {
 	w := gametest.New(expectingErrors(t), game.Game{Name: "large", Room: game.RoomOf(
-		game.Standing(func(size int, _ *game.RoomContext) askBlob { return askBlob{Data: make([]byte, size)} }),
+		crowd.Standing(func(size int, _ *game.RoomContext) askBlob { return askBlob{Data: make([]byte, size)} }),
 		game.On("grow", func(size *int, c *game.RoomContext, in askSize) (game.None, error) {
 			*size += in.Bytes
-			c.PublishStanding()
+			crowd.PublishStanding(c)
 			return game.None{}, nil
 		}))})
 	ann := w.Player("ann")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -42,7 +43,7 @@ func (l Labels) containsAll(wanted Labels) bool {
 // has run an OnDeliver, awaited an OnDelivered or called Durable may hold money, so it closes only if it has [OnClose].
 // Once somebody has joined, a positive [Context.ExpireAfter] replaces the 30 s.
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{handlerID{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open }}
+	return newHandler(handlerID{Kind: "game.Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open })
 }
 
 // The messages between a lobby and its rooms. Both are sent with Deliver, so they arrive once and in order.
@@ -115,14 +116,14 @@ type ownListing struct {
 }
 
 func (c *RoomContext) listingTable() Table[ownListing] {
-	return tableOf[ownListing](c.raw, listingEvent)
+	return tableOf[ownListing](c.raw(), listingEvent)
 }
 
 // List shows the room in the [Lobby] while it has players. A room of another kind of the same game may do that too, such as one whose id
 // the players choose. If the game has no lobby, the listing is a dead letter. List panics if the labels are too large.
 // It does nothing in one of the [PrivateRooms].
 func (c *RoomContext) List(labels Labels) {
-	c.requireBranch("seats that a lobby could list")
+	typed.RequireBranch(c, "seats that a lobby could list")
 	if err := labels.validate(); err != nil {
 		panic("game: List: " + err.Error())
 	}
@@ -181,25 +182,25 @@ func (r *typedRoom[S]) handleReservation(c *RoomContext, p Payload) error {
 
 // syncListingToLobby tells the lobby if a handler has changed the room's listing.
 func (c *RoomContext) syncListingToLobby() {
-	e, ok := c.raw.Entries.Get(listingEvent, "")
-	if out := c.raw.Outcome(); !ok || out.Undo || out.IsUnknown {
+	e, ok := c.raw().Entries.Get(listingEvent, "")
+	if out := c.raw().Outcome(); !ok || out.Undo || out.IsUnknown {
 		return
 	}
 
 	c.updateMayHoldMoney()
 	players := c.seatedCount()
 	free := max(c.freeSeatCount(), 0)
-	if c.room.currentSeating().InviteOnly {
+	if c.seating().InviteOnly {
 		free = 0
 	}
-	isEmpty := players+c.raw.Entries.Len(invitationsTable) == 0
+	isEmpty := players+c.raw().Entries.Len(invitationsTable) == 0
 
 	// The table entry's score encodes the counts of players and free seats that the lobby was sent last, and Put resets it. So a tick can
 	// detect a change without decoding the entry.
 	sent := int64(players+1)<<32 | int64(free)
 	if isEmpty {
 		sent = vacantScore
-		if c.raw.WillExpire() {
+		if c.raw().WillExpire() {
 			sent = expiringScore
 		}
 	}
@@ -228,9 +229,9 @@ func (c *RoomContext) syncListingToLobby() {
 	switch {
 	case isEmpty == wasVacant && wasExpiring == own.IsExpiring:
 	case !isEmpty || own.IsExpiring:
-		c.raw.Cancel(vacancyTimer)
+		c.raw().Cancel(vacancyTimer)
 	case awaitsReturn:
-		c.raw.After(vacancyTimer, vacancyTimeout)
+		c.raw().After(vacancyTimer, vacancyTimeout)
 	default: // no need to wait: the room has already waited for its reservations
 		c.endListedRoom()
 	}
@@ -246,7 +247,7 @@ const (
 func (c *RoomContext) endListedRoom() {
 	own, _ := c.listingTable().Get("")
 	c.listingTable().Delete("")
-	if own.ByLobby && (!c.updateMayHoldMoney() || c.declared[handlerID{kind: "OnClose"}]) {
+	if own.ByLobby && (!c.updateMayHoldMoney() || typed.Declares(c, handlerID{Kind: "game.OnClose"})) {
 		c.Close()
 	}
 }
@@ -255,15 +256,15 @@ func (c *RoomContext) endListedRoom() {
 // has sent one whose outcome goes to an OnDelivered handler. It saves a flag, so that later handlers know it too.
 func (c *RoomContext) updateMayHoldMoney() bool {
 	const key = "money"
-	_, isFlagged := c.raw.Entries.Get(listingEvent, key)
-	m := c.raw.Message
+	_, isFlagged := c.raw().Entries.Get(listingEvent, key)
+	m := c.raw().Message
 	isPayment := m != nil && m.Once && !strings.HasPrefix(m.Event, ".")
-	out := c.raw.Outcome()
+	out := c.raw().Outcome()
 	isPayment = isPayment || slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
-		return e.Kind == part.EffectDeliver && c.declared[handlerID{"OnDelivered", e.Event}]
+		return e.Kind == part.EffectDeliver && typed.Declares(c, handlerID{Kind: "game.OnDelivered", Name: e.Event})
 	})
 	if !isFlagged && (isPayment || out.Durable) {
-		c.raw.Entries.Put(listingEvent, part.Entry{Key: key})
+		c.raw().Entries.Put(listingEvent, part.Entry{Key: key})
 		return true
 	}
 	return isFlagged

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -39,39 +40,39 @@ func Matchmaker[S, T any](
 ) Handler[S, *RoomContext] {
 	mustBeWish[T]()
 	m := newMatchmaker(rule)
-	decode := mustDecoder[T](queueEvent)
-	return Handler[S, *RoomContext]{handlerID{kind: "Matchmaker"}, func(l *handlers[S, *RoomContext]) {
+	decode := typed.MustDecoder[T](queueEvent)
+	return newHandler(handlerID{Kind: "game.Matchmaker"}, func(l *handlers[S, *RoomContext]) {
 		l.matchmaker = m
 		if begin != nil {
 			l.onMatchBegin = func(s *S, c *RoomContext, match []encodedTicket) error {
 				return begin(s, c, decodeTickets(match, decode))
 			}
 		}
-	}}
+	})
 }
 
 // OnQueue lets a game's player part turn the payload of a client's call of queue into the preferences (the wish) that [Matchmaker] gets.
 // Use it to add values that a client must not choose, such as its rating.
 func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, *PlayerContext] {
 	mustBeWish[T]()
-	wish := mustEncoder[T](queueEvent, codec.Own)
+	wish := typed.MustEncoder[T](queueEvent, codec.Own)
 	return Read(queueEvent, func(s S, c *PlayerContext, in In) (None, error) {
 		v, err := f(s, c, in)
 		if err != nil {
 			return None{}, err
 		}
-		payload := encodePayload(wish, &v)
-		if fields := c.raw.Message.Payload.Fields(); fields.Has("party") {
+		payload := typed.EncodePayload(wish, &v)
+		if fields := c.raw().Message.Payload.Fields(); fields.Has("party") {
 			payload = payload.With("party", fields.Raw("party"))
 		}
-		c.raw.ForwardAs(wishEvent, payload)
+		c.raw().ForwardAs(wishEvent, payload)
 		return None{}, nil
 	})
 }
 
 func mustBeWish[T any]() {
 	var wish T
-	fields := encodePayload(mustCodec[T](queueEvent, codec.Own), &wish).Fields()
+	fields := typed.EncodePayload(typed.MustCodec[T](queueEvent, codec.Own), &wish).Fields()
 	if fields.Err() != nil || fields.Raw("party") != nil {
 		panic(fmt.Sprintf("game: the wish of a ticket must be a struct without a field Party, not %T", wish))
 	}
@@ -134,14 +135,14 @@ type matchmaker struct {
 }
 
 func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
-	own := mustCodec[T](queueEvent, codec.Own)
-	decode := mustDecoder[T](queueEvent)
+	own := typed.MustCodec[T](queueEvent, codec.Own)
+	decode := typed.MustDecoder[T](queueEvent)
 	reader := func(from payloadSource) func(Payload) (Payload, error) {
-		in := mustCodec[T](queueEvent, from.use)
+		in := typed.MustCodec[T](queueEvent, from.use)
 		return func(p Payload) (Payload, error) {
 			var wish T
-			_, err := decodePayload(in, p, &wish, from.mode)
-			return encodePayload(own, &wish), err
+			_, err := typed.DecodePayload(in, p, &wish, from.mode)
+			return typed.EncodePayload(own, &wish), err
 		}
 	}
 
@@ -297,7 +298,7 @@ func (l *lobby) makeMatches(c *part.Context) {
 	}
 }
 
-var decodeMatch = mustDecoder[match](matchEvent)
+var decodeMatch = typed.MustDecoder[match](matchEvent)
 
 // finishMatch removes the tickets of a match, unless its room has rejected it and they are requeued.
 func finishMatch(c *part.Context, d *part.Delivery) {
@@ -353,8 +354,8 @@ func (r *typedRoom[S]) beginMatch(c *RoomContext, m match) error {
 		if err := c.reserveSeat(player, matchSeatTimeout); err != nil {
 			return err
 		}
-		c.raw.Entries.Put(matchedTable, part.Entry{Key: player})
-		pushToPlayer(c.raw, player, "matched", part.NewMap().Text("topic", c.Topic()))
+		c.raw().Entries.Put(matchedTable, part.Entry{Key: player})
+		pushToPlayer(c.raw(), player, "matched", part.NewMap().Text("topic", c.Topic()))
 	}
 	return nil
 }

@@ -90,8 +90,13 @@ func (s *matchSearch) addTickets(candidates []int) {
 	slices.Sort(trial)
 	s.runs++
 	s.tickets += len(trial)
-	matches, caught := s.rule(convertEach(trial, func(i int) encodedTicket { return s.waiting[i] }))
 
+	tickets := make([]encodedTicket, len(trial))
+	for i, index := range trial {
+		tickets[i] = s.waiting[index]
+	}
+
+	matches, caught := s.rule(tickets)
 	if caught == nil {
 		s.accepted = trial
 		s.matches = matches

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -67,20 +68,20 @@ func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 		p.isCreated = true
 		p.stateHash = 0
 		p.runShared(ctx, part.OnCreate, p.onCreate)
-		ctx.baseContext().raw.Changed()
+		ctx.baseContext().raw().Changed()
 	}
 
 	if h := p.foreign; h != nil && h.convert != nil {
 		p.runShared(ctx, part.OnUpgrade, h.convert)
 		h.convert = nil
-		ctx.baseContext().raw.Changed()
+		ctx.baseContext().raw().Changed()
 	}
 }
 
 // runShared calls a game's function that runs as a step of several handlers, such as OnCreate. If the function crashes the node, the
 // function is quarantined rather than the handler that ran it; see part.Context.EnterShared.
 func (p *typedPart[S, C]) runShared(ctx C, kind part.HandlerKind, f func(*S, C)) {
-	c := ctx.baseContext().raw
+	c := ctx.baseContext().raw()
 	c.EnterShared(kind)
 	f(&p.state, ctx)
 	c.LeaveShared()
@@ -111,13 +112,13 @@ func (p *typedPart[S, C]) runHandlerAndSave(ctx C, f func(*S, C)) {
 	if f != nil {
 		p.createOrUpgradeState(ctx)
 		f(&p.state, ctx)
-		p.saveStateIfChanged(ctx.baseContext().raw)
+		p.saveStateIfChanged(ctx.baseContext().raw())
 	}
 }
 
 // runHandlerAndReply runs the handler of an event and replies. It returns false if the event was rejected.
 func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eventHandler[S, C]) bool {
-	c := ctx.baseContext().raw
+	c := ctx.baseContext().raw()
 	if role, ok := strings.CutPrefix(string(h.rule), rolePrefix); ok && !c.RequireRole(role, h.isReadOnly) {
 		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
 		return false
@@ -154,19 +155,19 @@ func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
 		return
 	}
 	c := ctx.baseContext()
-	c.raw.Outcome().IsUnknown = true
-	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
+	c.raw().Outcome().IsUnknown = true
+	c.raw().Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
 }
 
 // runHandlerOrMarkUnknown is runHandlerAndSave for an event that an earlier handler has asked for, such as a timer or a reply. If this
 // version of the game has no handler for it (f is nil), the runtime keeps the event for another version.
 func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
-	ctx.baseContext().raw.Outcome().IsUnknown = f == nil
+	ctx.baseContext().raw().Outcome().IsUnknown = f == nil
 	p.runHandlerAndSave(ctx, f)
 }
 
 func (p *typedPart[S, C]) handleDeliveryOutcome(ctx C, d *part.Delivery) {
-	p.runOutcomeHandler(ctx, handlerID{"OnDelivered", d.Event}, d.Payload, part.Answer{Code: d.Code, Text: d.Text})
+	p.runOutcomeHandler(ctx, handlerID{Kind: "game.OnDelivered", Name: d.Event}, d.Payload, part.Answer{Code: d.Code, Text: d.Text})
 }
 
 func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
@@ -175,7 +176,7 @@ func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, 
 		failure, _ := wire.ParseFailure(answer)
 		a.Text = failure.Message
 	}
-	handler, sent := parseTag(tag)
+	handler, sent := typed.ParseTag(tag)
 	p.runOutcomeHandler(ctx, handler, sent, a)
 }
 
@@ -185,7 +186,7 @@ func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Paylo
 		err = &Refusal{a.Code, a.Text}
 	}
 	var handle func(*S, C)
-	if f := p.outcomes[handler]; f != nil {
+	if f := p.hooks.Outcomes[handler]; f != nil {
 		handle = func(s *S, c C) { f(s, c, sent, a.Payload, err) }
 	}
 	p.runHandlerOrMarkUnknown(ctx, handle)
@@ -193,10 +194,8 @@ func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Paylo
 
 func (p *typedPart[S, C]) handleMonitorDown(ctx C, d part.Down) {
 	var handle func(*S, C)
-	if p.onMonitorDown != nil {
-		handle = func(s *S, c C) {
-			p.onMonitorDown(s, c, Down{Monitor: d.Ref, Of: Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
-		}
+	if p.hooks.OnDown != nil {
+		handle = func(s *S, c C) { p.hooks.OnDown(s, c, d) }
 	}
 	p.runHandlerOrMarkUnknown(ctx, handle)
 }

@@ -1,9 +1,11 @@
 package game
 
 import (
+	"slices"
 	"strings"
 
 	"gamed/internal/part"
+	"gamed/internal/part/typed"
 	"gamed/internal/wire/delta"
 	"gamed/protocol"
 )
@@ -23,8 +25,7 @@ type typedPlayer[S any] struct {
 
 func (p *typedPlayer[S]) prepareContext(c *part.Context) *PlayerContext {
 	ctx := &contextsOf(c).player
-	ctx.raw = c
-	ctx.declared = p.declared
+	ctx.privateContext = typed.NewContext(c, p.declared, nil)
 	ctx.player = c.Me.Player
 	return ctx
 }
@@ -57,7 +58,7 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 func (p *typedPlayer[S]) handleClientCall(ctx *PlayerContext, m *part.Message, h *eventHandler[S, *PlayerContext]) {
 	if h.rule == Members {
 		if err := h.checkMember(ctx.IsMember(), ctx.IsSpectator()); err != nil {
-			answerWithError(ctx.raw, err, false)
+			answerWithError(ctx.raw(), err, false)
 			return
 		}
 	}
@@ -72,11 +73,11 @@ func (p *typedPlayer[S]) handleCallFromPart(ctx *PlayerContext, m *part.Message)
 	case h != nil:
 		p.runHandlerAndReply(ctx, m.Payload, h)
 	case p.events[m.Event] != nil:
-		ctx.raw.Fail(protocol.CodeForbidden, "only the player may do this")
+		ctx.raw().Fail(protocol.CodeForbidden, "only the player may do this")
 	case m.IsBackendAsk:
-		ctx.raw.Fail(protocol.CodeNotFound, "the event was not found: %s has no OnAsk for %q", ctx.Topic(), m.Event)
+		ctx.raw().Fail(protocol.CodeNotFound, "the event was not found: %s has no OnAsk for %q", ctx.Topic(), m.Event)
 	default:
-		ctx.raw.Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
+		ctx.raw().Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
 	}
 }
 
@@ -125,4 +126,34 @@ func (p *typedPlayer[S]) Expiring(c *part.Context) {
 // Session implements part.Player.
 func (p *typedPlayer[S]) Session(c *part.Context, isOnline bool) {
 	p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { p.onSession(s, ctx, isOnline) })
+}
+
+// StandingReceived implements part.Player.
+func (p *typedPlayer[S]) StandingReceived(c *part.Context) {
+	if p.hooks.OnStanding == nil && p.foreign != nil { // the read-only hooks that follow cannot migrate the state
+		p.Upgrade(c)
+	}
+	p.runHandlerAndSave(p.prepareContext(c), p.hooks.OnStanding)
+}
+
+// DerivePushes implements part.Player.
+func (p *typedPlayer[S]) DerivePushes(c *part.Context, since *part.SharedValue) {
+	p.hooks.DerivedPushes(&p.state, p.prepareContext(c), since)
+	if slices.ContainsFunc(c.Outcome().Effects, func(e part.Effect) bool { return e.Kind != part.EffectPush }) {
+		panic("game: DerivedPushes may only push: use OnStanding for timers and messages")
+	}
+}
+
+// Query implements part.Player.
+func (p *typedPlayer[S]) Query(c *part.Context, event string, arg *part.SharedValue, result *part.QueryResult) {
+	f := p.hooks.OnQuery[event]
+	if f == nil { // another version of the game has asked
+		result.Failed++
+		return
+	}
+
+	f(&p.state, p.prepareContext(c), arg, result)
+	if len(c.Outcome().Effects) > 0 {
+		panic("game: OnQuery " + event + " may only read: use OnStanding for pushes, timers and messages")
+	}
 }

@@ -2,6 +2,7 @@ package game
 
 import (
 	"gamed/internal/part"
+	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -16,7 +17,7 @@ func PrivateRooms[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *
 	if open == nil {
 		open = func(*S, *RoomContext, Labels) error { return nil }
 	}
-	return Handler[S, *RoomContext]{handlerID{kind: "PrivateRooms"}, func(l *handlers[S, *RoomContext]) { l.onPrivateOpen = open }}
+	return newHandler(handlerID{Kind: "game.PrivateRooms"}, func(l *handlers[S, *RoomContext]) { l.onPrivateOpen = open })
 }
 
 const (
@@ -58,7 +59,7 @@ func proposeCode(c *part.Context, r reservation) {
 	c.Deliver(part.Address{Topic: c.Me.Topic + string(code)}, privateEvent, r)
 }
 
-var decodeReservation = mustDecoder[reservation](privateEvent)
+var decodeReservation = typed.MustDecoder[reservation](privateEvent)
 
 // finishPrivateRoom handles the outcome of proposeCode.
 func finishPrivateRoom(c *part.Context, d *part.Delivery) {
@@ -74,7 +75,7 @@ func finishPrivateRoom(c *part.Context, d *part.Delivery) {
 }
 
 func (r *typedRoom[S]) openPrivateRoom(c *RoomContext, in reservation) error {
-	if !r.needsOpening(c.raw) {
+	if !r.needsOpening(c.raw()) {
 		return errCodeTaken
 	}
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 )
 
@@ -18,11 +19,11 @@ func TestScan_HasEachPlayerOnce(t *testing.T) {
 	for _, topics := range [][2]string{{"x:a", "x:a"}, {"x:a..1", "x:a..1.0"}} {
 		seen := map[string]int{}
 		failed := 0
-		w := gametest.New(t, game.Branched(game.Game{
+		w := gametest.New(t, crowd.Branched(game.Game{
 			Name: "x",
 			Room: game.RoomOf(
-				act("scan", func(c *game.RoomContext) { c.Scan("rows", 3000, game.Cursor{Width: math.MaxUint64}) }),
-				game.OnQueryResult("rows", func(_ *counter, c *game.RoomContext, size int, page game.QueryResult) {
+				act("scan", func(c *game.RoomContext) { crowd.Scan(c, "rows", 3000, crowd.Cursor{Width: math.MaxUint64}) }),
+				crowd.OnQueryResult("rows", func(_ *counter, c *game.RoomContext, size int, page crowd.QueryResult) {
 					failed += page.Uncounted.Players
 					for _, row := range page.Rows {
 						seen[strings.TrimSpace(row)]++
@@ -31,12 +32,12 @@ func TestScan_HasEachPlayerOnce(t *testing.T) {
 						t.Errorf("a page has %d rows of %d bytes, want at most 96 KiB in total", len(page.Rows), size)
 					}
 					if page.Next != nil {
-						c.Scan("rows", size, *page.Next)
+						crowd.Scan(c, "rows", size, *page.Next)
 					}
 				}),
 			),
 			PlayerParts: game.OutliveRoom,
-			Player: game.PlayerOf(game.OnQuery("rows", func(_ counter, c *game.PlayerContext, size int, sum game.Accumulator) {
+			Player: game.PlayerOf(crowd.OnQuery("rows", func(_ counter, c *game.PlayerContext, size int, sum crowd.Accumulator) {
 				sum.AddRow(fmt.Sprintf("%*s", size, c.Player()))
 				if c.Player() == "p7" {
 					panic("a bug")
@@ -62,16 +63,16 @@ func TestScan_OneNodeFillsPageWithShortRows(t *testing.T) {
 	w := gametest.New(t, game.Game{
 		Name: "x",
 		Room: game.RoomOf(
-			act("scan", func(c *game.RoomContext) { c.Scan("rows", 0, game.Cursor{Width: math.MaxUint64}) }),
-			game.OnQueryResult("rows", func(_ *counter, c *game.RoomContext, _ int, page game.QueryResult) {
+			act("scan", func(c *game.RoomContext) { crowd.Scan(c, "rows", 0, crowd.Cursor{Width: math.MaxUint64}) }),
+			crowd.OnQueryResult("rows", func(_ *counter, c *game.RoomContext, _ int, page crowd.QueryResult) {
 				pageSizes = append(pageSizes, len(page.Rows))
 				if page.Next != nil {
-					c.Scan("rows", 0, *page.Next)
+					crowd.Scan(c, "rows", 0, *page.Next)
 				}
 			}),
 		),
 		PlayerParts: game.OutliveRoom,
-		Player: game.PlayerOf(game.OnQuery("rows", func(_ counter, c *game.PlayerContext, _ int, sum game.Accumulator) {
+		Player: game.PlayerOf(crowd.OnQuery("rows", func(_ counter, c *game.PlayerContext, _ int, sum crowd.Accumulator) {
 			sum.AddRow(c.Player())
 		})),
 	})

@@ -10,6 +10,7 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/game/monitor"
 	"gamed/protocol"
 )
 
@@ -507,8 +508,8 @@ func TestTicket_WaitsForVersionWithMatchmaker(t *testing.T) {
 }
 
 func TestDown_WaitsForVersionWithHandler(t *testing.T) {
-	v2 := hall(doing("watch", func(_ *coins, c room) { _, _ = c.Monitors().Watch(bobsShop) }),
-		game.OnDown(func(s *coins, _ room, _ game.Down) { s.Coins++ }))
+	v2 := hall(doing("watch", func(_ *coins, c room) { _, _ = monitor.Watch(c, bobsShop) }),
+		monitor.OnDown(func(s *coins, _ room, _ monitor.Down) { s.Coins++ }))
 	w := gametest.New(t, v2)
 	bob := w.Player("bob")
 	w.Player("ann").OK("hall:", "watch", nil)

@@ -1,7 +1,10 @@
 package game
 
 import (
+	"fmt"
+
 	"gamed/internal/part"
+	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -24,11 +27,7 @@ func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	}
 }
 
-// anyRoom is a typedRoom, whatever its state.
-type anyRoom interface {
-	currentSeating() Seating
-	currentStanding(*RoomContext) part.Payload
-}
+const maxStandingBytes = 512 << 10
 
 // typedRoom is a room that RoomOf made. Each of its handlers ends with RoomContext.syncListingToLobby.
 type typedRoom[S any] struct {
@@ -37,11 +36,16 @@ type typedRoom[S any] struct {
 
 func (r *typedRoom[S]) prepareContext(c *part.Context, player string) *RoomContext {
 	ctx := &contextsOf(c).room
-	*ctx = RoomContext{Context{raw: c, declared: r.declared, player: player}, r}
+	*ctx = RoomContext{Context{privateContext: typed.NewContext(c, r.declared, r), player: player}}
 	return ctx
 }
 
 func (r *typedRoom[S]) currentSeating() Seating { return r.seatingOf(r.state) }
+
+// seating is typedRoom.currentSeating, for code that does not know the type of the state.
+func (c *RoomContext) seating() Seating {
+	return typed.RoomOf(c).(interface{ currentSeating() Seating }).currentSeating()
+}
 
 // Call implements part.Room.
 func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
@@ -88,13 +92,13 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 	h := r.events[m.Event]
 	if h == nil {
-		ctx.raw.Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
+		ctx.raw().Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
 		return
 	}
 
 	if h.rule == "" || h.rule == Members {
 		if err := h.checkMember(ctx.HasMember(ctx.player), ctx.Group(ctx.player) == Spectators); err != nil {
-			answerWithError(ctx.raw, err, false)
+			answerWithError(ctx.raw(), err, false)
 			return
 		}
 	}
@@ -104,7 +108,7 @@ func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 // handleJoin adds the player to the room and replies with the room's view. A player who is a member already only gets the view: the client
 // has missed something and needs it.
 func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
-	c, fields := ctx.raw, payload.Fields()
+	c, fields := ctx.raw(), payload.Fields()
 	if err := fields.Err(); err != nil {
 		answerWithError(c, err, false)
 		return
@@ -149,11 +153,11 @@ func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 	wasAbsent := ctx.absentees().remove(ctx.player)
 	switch fields := payload.Fields(); {
 	case !isMember && !wasAbsent:
-		answerWithError(ctx.raw, errJoinFirst, false)
+		answerWithError(ctx.raw(), errJoinFirst, false)
 	case fields.Err() != nil:
-		answerWithError(ctx.raw, fields.Err(), wasAbsent)
+		answerWithError(ctx.raw(), fields.Err(), wasAbsent)
 	case isMember:
-		ctx.raw.Leave(ctx.player)
+		ctx.raw().Leave(ctx.player)
 		r.runOnLeaveUnlessSpectator(ctx, ctx.Group(ctx.player))
 	}
 }
@@ -161,7 +165,7 @@ func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 // handleSessionEnd keeps the player's seat before it runs OnLeave, which may call Remove. A room without state keeps no seats: otherwise
 // every room that a client has ever joined would be stored. Neither does a branch, which cannot change the room.
 func (r *typedRoom[S]) handleSessionEnd(ctx *RoomContext, group string) {
-	keepsSeats := r.seating != nil && ctx.raw.HasState && ctx.Islands().audience == nil
+	keepsSeats := r.seating != nil && ctx.raw().HasState && typed.Audience(ctx) == nil
 	if keepsSeats && group != Spectators {
 		ctx.absentees().add(ctx.player, ctx.Now())
 	}
@@ -226,12 +230,13 @@ func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
 // Collected implements part.Room. The handler is missing if the code has changed since the collection began.
 func (r *typedRoom[S]) Collected(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	ctx := r.prepareContext(c, "")
-	switch q := request.Query; {
-	case !request.IsQuery() && r.onTally != nil:
-		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onTally(s, ctx, newTally(request, &t, missing)) })
-	case request.IsQuery() && r.queryResults[q.Event] != nil:
-		result := newQueryResult(request, &t, missing)
-		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.queryResults[q.Event](s, ctx, Payload(q.Arg), result) })
+	hook := r.hooks.OnTally
+	if request.IsQuery() {
+		hook = r.hooks.OnQueryResult[request.Query.Event]
+	}
+
+	if hook != nil {
+		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { hook(s, ctx, request, &t, missing) })
 	}
 	ctx.syncListingToLobby()
 }
@@ -245,7 +250,7 @@ func (*typedRoom[S]) HoldsClock() bool { return false }
 // Stoppage implements part.Room.
 func (r *typedRoom[S]) Stoppage(c *part.Context, stoppage part.Stoppage) {
 	ctx := r.prepareContext(c, "")
-	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onStoppage(s, ctx, Stoppage(stoppage)) })
+	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.hooks.OnStoppage(s, ctx, stoppage) })
 	ctx.syncListingToLobby()
 }
 
@@ -279,4 +284,35 @@ func (r *typedRoom[S]) Connected(c *part.Context, player string, isConnected boo
 		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onConnection(s, ctx, isConnected) })
 		ctx.syncListingToLobby()
 	}
+}
+
+// Prize implements part.Room.
+func (r *typedRoom[S]) Prize() int64 {
+	if r.hooks.Prize == nil {
+		return 0
+	}
+	return r.hooks.Prize(r.state)
+}
+
+// LastPayout implements part.Room.
+func (r *typedRoom[S]) LastPayout() part.Payout {
+	if r.hooks.LastPayout == nil {
+		return part.Payout{}
+	}
+	return r.hooks.LastPayout(r.state)
+}
+
+// EncodeStanding implements typed.Room.
+func (r *typedRoom[S]) EncodeStanding(ctx typed.AnyContext) part.Payload {
+	c := ctx.(*RoomContext)
+	standing := r.hooks.Standing(&r.state, c)
+	if len(standing) > maxStandingBytes {
+		c.raw().Outcome().Exceeded = fmt.Errorf("the standing has %d bytes, the limit is %d: make it smaller", len(standing), maxStandingBytes)
+	}
+	return standing
+}
+
+// Standing implements part.Room.
+func (r *typedRoom[S]) Standing(c *part.Context) part.Payload {
+	return r.EncodeStanding(r.prepareContext(c, ""))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -15,39 +16,39 @@ import (
 type poll struct {
 	scene
 	tallies []string
-	onTally func(*game.RoomContext, game.Tally)
+	onTally func(*game.RoomContext, crowd.Tally)
 }
 
 func eachPoll(t *testing.T, test func(*testing.T, *poll)) {
 	t.Helper()
-	on := func(event string, f func(game.Round)) game.Handler[counter, *game.RoomContext] {
+	on := func(event string, f func(crowd.Round)) game.Handler[counter, *game.RoomContext] {
 		return game.On(event, func(s *counter, c *game.RoomContext, name string) (string, error) {
 			s.Count++
-			round := c.Round(name)
+			round := crowd.RoundOf(c, name)
 			if name == "" {
-				round = c.NewRound()
+				round = crowd.NewRound(c)
 			}
 			f(round)
 			return round.Name(), nil
 		}, game.Anyone)
 	}
 	vote := func(_ *counter, c *game.PlayerContext, name string) (bool, error) {
-		return c.Round(name).Add(0, 1), nil
+		return crowd.Add(c, name, 0, 1), nil
 	}
 
 	for name, topics := range map[string]scene{"plain": {lead: "x:a", joined: "x:a"}, "branched": {lead: "x:a..1", joined: "x:a..1.0"}} {
 		t.Run(name, func(t *testing.T) {
-			p := &poll{scene: topics, onTally: func(*game.RoomContext, game.Tally) {}}
+			p := &poll{scene: topics, onTally: func(*game.RoomContext, crowd.Tally) {}}
 			p.World = gametest.New(t, p.gameOf(hookCase{player: playerHooks{game.On("vote", vote)}, room: roomHooks{
-				on("open", func(r game.Round) { r.Open(time.Second) }),
-				on("collect", game.Round.Collect),
-				on("peek", game.Round.Peek),
-				on("restart", func(r game.Round) {
+				on("open", func(r crowd.Round) { r.Open(time.Second) }),
+				on("collect", crowd.Round.Collect),
+				on("peek", crowd.Round.Peek),
+				on("restart", func(r crowd.Round) {
 					r.Collect()
 					r.Open(time.Second)
 				}),
 				act("close", (*game.RoomContext).Close),
-				game.OnTally(func(_ *counter, c *game.RoomContext, sum game.Tally) {
+				crowd.OnTally(func(_ *counter, c *game.RoomContext, sum crowd.Tally) {
 					p.tallies = append(p.tallies, fmt.Sprint(sum.Slots[0], sum.IsFinal))
 					p.onTally(c, sum)
 				}),
@@ -115,9 +116,9 @@ func TestRound_RejectsOpenName(t *testing.T) {
 
 func TestRound_RejectsNameInItsOnTally(t *testing.T) {
 	eachPoll(t, func(t *testing.T, p *poll) {
-		p.onTally = func(c *game.RoomContext, sum game.Tally) {
+		p.onTally = func(c *game.RoomContext, sum crowd.Tally) {
 			if len(p.tallies) == 1 {
-				c.Round(sum.Round).Open(time.Hour)
+				crowd.RoundOf(c, sum.Round).Open(time.Hour)
 			}
 		}
 		p.play("1")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -20,11 +21,11 @@ const Spectators = part.SpectatorGroup
 // while [Seating] has room, even a player whom OnJoin would reject. [RoomOf] panics if the room has OnSpectate but no [Seats].
 func OnSpectate[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
 	h := newJoinHandler(f)
-	return Handler[S, *RoomContext]{handlerID{kind: "OnSpectate"}, func(l *handlers[S, *RoomContext]) { l.onSpectate = h }}
+	return newHandler(handlerID{Kind: "game.OnSpectate"}, func(l *handlers[S, *RoomContext]) { l.onSpectate = h })
 }
 
 // IsSpectator reports whether the player is one of the [Spectators] of the topic's room.
-func (c *PlayerContext) IsSpectator() bool { return c.raw.Membership.IsSpectator(c.Topic()) }
+func (c *PlayerContext) IsSpectator() bool { return c.raw().Membership.IsSpectator(c.Topic()) }
 
 // Seating determines who may join a room. Other joins fail with forbidden.
 type Seating struct {
@@ -38,7 +39,7 @@ type Seating struct {
 // In a room that has state, a player whose session has ended may return without an invitation. That ends when the player calls "leave",
 // with [RoomContext.Remove], or when the room admits a newcomer who needs the seat. The player who has been absent longest loses it first.
 func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{handlerID{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
+	return newHandler(handlerID{Kind: "game.Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f })
 }
 
 func (l *handlers[S, C]) seatingOf(state S) Seating {
@@ -61,7 +62,7 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
 		return Refuse(protocol.CodeInvalid, "%.80q is not a valid player name", player)
 	}
-	if c.raw.Entries.Len(invitationsTable) >= maxInvitations {
+	if c.raw().Entries.Len(invitationsTable) >= maxInvitations {
 		return Refuse(protocol.CodeForbidden, "%d invitations are pending: wait until some are accepted or expire", maxInvitations)
 	}
 	if err := c.reserveSeat(player, within); err != nil {
@@ -69,7 +70,7 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 	}
 
 	invited := part.Address{Player: player, Topic: c.Topic()}
-	c.raw.Cast(invited, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
+	c.raw().Cast(invited, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
 	return nil
 }
 
@@ -79,23 +80,23 @@ func (c *RoomContext) reserveSeat(player string, within time.Duration) error {
 	if c.HasMember(player) && c.Group(player) != Spectators {
 		return nil
 	}
-	c.raw.Entries.Delete(invitationsTable, player)
+	c.raw().Entries.Delete(invitationsTable, player)
 	if c.freeSeatCount() <= 0 {
 		return errNoSeat
 	}
-	c.raw.Entries.Put(invitationsTable, part.Entry{Key: player, Score: -c.Now().Add(within).UnixMilli()})
+	c.raw().Entries.Put(invitationsTable, part.Entry{Key: player, Score: -c.Now().Add(within).UnixMilli()})
 	c.expireInvitations()
 	return nil
 }
 
 // expireInvitations frees the seats of expired invitations, and sets the timer for the next one.
 func (c *RoomContext) expireInvitations() {
-	c.raw.Entries.Each(invitationsTable, func(e part.Entry) bool {
+	c.raw().Entries.Each(invitationsTable, func(e part.Entry) bool {
 		left := time.UnixMilli(-e.Score).Sub(c.Now())
 		if left > 0 {
-			c.raw.After(invitationsTable, left)
+			c.raw().After(invitationsTable, left)
 		} else {
-			c.raw.Entries.Delete(invitationsTable, e.Key)
+			c.raw().Entries.Delete(invitationsTable, e.Key)
 		}
 		return left <= 0
 	})
@@ -103,32 +104,32 @@ func (c *RoomContext) expireInvitations() {
 
 // seatedCount is the number of members who are not spectators.
 func (c *RoomContext) seatedCount() int {
-	return c.ownRoster().Len() - c.ownRoster().GroupLen(Spectators)
+	return typed.OwnRoster(c).Len() - typed.OwnRoster(c).GroupLen(Spectators)
 }
 
 func (c *RoomContext) freeSeatCount() int {
-	return c.room.currentSeating().capacity() - c.seatedCount() - c.raw.Entries.Len(invitationsTable)
+	return c.seating().capacity() - c.seatedCount() - c.raw().Entries.Len(invitationsTable)
 }
 
 func (s Seating) capacity() int { return cmp.Or(s.Players, math.MaxInt32) }
 
 // assignSeatOrRefuse decides whether the player who has just become a member may stay.
 func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
-	seats := c.room.currentSeating()
+	seats := c.seating()
 	if isSpectator {
-		if c.ownRoster().GroupLen(Spectators) >= seats.Spectators {
+		if typed.OwnRoster(c).GroupLen(Spectators) >= seats.Spectators {
 			return Refuse(protocol.CodeForbidden, "the room allows at most %d spectators", seats.Spectators)
 		}
-		c.raw.Roster.SetGroup(c.Player(), Spectators) // no part.Effect is needed: the join saves the member, and tells the player part
+		c.raw().Roster.SetGroup(c.Player(), Spectators) // no part.Effect is needed: the join saves the member, and tells the player part
 		return nil
 	}
 
-	_, isInvited := c.raw.Entries.Get(invitationsTable, c.Player())
-	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // a matched player may rejoin, even in another session
+	_, isInvited := c.raw().Entries.Get(invitationsTable, c.Player())
+	_, isMatched := c.raw().Entries.Get(matchedTable, c.Player()) // a matched player may rejoin, even in another session
 	isReturning := c.absentees().remove(c.Player())
-	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {
+	switch isClosed := seats.InviteOnly || c.raw().Entries.Len(matchedTable) > 0; {
 	case isInvited:
-		c.raw.Entries.Delete(invitationsTable, c.Player())
+		c.raw().Entries.Delete(invitationsTable, c.Player())
 	case isClosed && !isMatched && !isReturning:
 		return Refuse(protocol.CodeForbidden, "you need an invitation")
 	case c.freeSeatCount() < 0:
@@ -150,7 +151,7 @@ const maxAbsentees = 256
 // absentees are the players who had a seat when their sessions ended. Their seats count as free.
 type absentees struct{ entries part.Entries }
 
-func (c *RoomContext) absentees() absentees { return absentees{entries: c.raw.Entries} }
+func (c *RoomContext) absentees() absentees { return absentees{entries: c.raw().Entries} }
 
 func (a absentees) add(player string, now time.Time) {
 	a.trim(maxAbsentees - 1)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -26,7 +27,7 @@ func memberEvents[C game.AnyContext](prefix string) []game.Handler[counter, C] {
 
 // withPoll runs a test in a plain room and in a branch.
 func withPoll(t *testing.T, test func(w *gametest.World, topic string)) {
-	poll := game.Branched(game.Game{
+	poll := crowd.Branched(game.Game{
 		Name:        "poll",
 		PlayerParts: game.OutliveRoom,
 		Player:      game.PlayerOf(memberEvents[*game.PlayerContext]("player_")...),

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 )
 
@@ -23,16 +24,16 @@ func TestPublishStandingQuietly_SkipsOnlyNeedlessHooks(t *testing.T) {
 		Name:        "quiet",
 		PlayerParts: game.EndWithRoom,
 		Room: game.RoomOf(
-			publish("loud", (*game.RoomContext).PublishStanding),
-			publish("quiet", (*game.RoomContext).PublishStandingQuietly),
-			game.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
+			publish("loud", crowd.PublishStanding),
+			publish("quiet", crowd.PublishStandingQuietly),
+			crowd.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
 		),
 		Player: game.PlayerOf(
 			game.Read("read", func(_ counter, c *game.PlayerContext, _ game.None) (counter, error) {
-				return *game.ReadStanding[counter](c), nil
+				return *crowd.ReadStanding[counter](c), nil
 			}),
-			game.OnStanding(func(*counter, *game.PlayerContext, *counter) { ran = append(ran, "hook") }),
-			game.DerivedPushes(func(_ counter, _ *game.PlayerContext, since, _ *counter) {
+			crowd.OnStanding(func(*counter, *game.PlayerContext, *counter) { ran = append(ran, "hook") }),
+			crowd.DerivedPushes(func(_ counter, _ *game.PlayerContext, since, _ *counter) {
 				ran = append(ran, fmt.Sprint("pushes since ", since))
 			}),
 		),

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 	"gamed/internal/wire/delta"
 )
 
@@ -25,21 +26,21 @@ func Sync[S any, C AnyContext, Out any](f func(S, C) Out) Handler[S, C] {
 	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {
 		panic("game: Sync must return a struct or a map, because room.state is one in the client libraries")
 	}
-	out := mustEncoder[Out]("Sync", codec.Message)
-	return Handler[S, C]{handlerID{kind: "Sync"}, func(l *handlers[S, C]) {
+	out := typed.MustEncoder[Out]("Sync", codec.Message)
+	return newHandler(handlerID{Kind: "game.Sync"}, func(l *handlers[S, C]) {
 		l.syncType = reflect.TypeFor[Out]()
 		l.appendSyncView = func(dst []byte, s *S, c C) []byte { return codec.Append(out, dst, new(f(*s, c))) }
-	}}
+	})
 }
 
 // SyncEvery is [Sync] for a room that ticks more often than its clients need updates. Changes from ticks and casts are batched and sent
 // once per interval, which is rounded to whole ticks. Other changes are sent at once.
 func SyncEvery[S, Out any](interval time.Duration, f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	sync := Sync(f)
-	return Handler[S, *RoomContext]{sync.id, func(l *handlers[S, *RoomContext]) {
+	return newHandler(handlerID{Kind: "game.Sync"}, func(l *handlers[S, *RoomContext]) {
 		sync.register(l)
 		l.syncInterval = interval
-	}}
+	})
 }
 
 // OwnGroup returns the group of [Context.Player].

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 )
 
 func checkTableName(name string) string {
@@ -29,12 +30,12 @@ type Table[V any] struct {
 // TableOf returns the room's table of this name, which is initially empty. Always use the same V with a name. TableOf panics if the name
 // begins with a dot or contains NUL, or if V cannot be encoded.
 func TableOf[V any](c *RoomContext, name string) Table[V] {
-	c.requireLead("tables")
-	return tableOf[V](c.raw, checkTableName(name))
+	typed.RequireLead(c, "tables")
+	return tableOf[V](c.raw(), checkTableName(name))
 }
 
 func tableOf[V any](c *part.Context, name string) Table[V] {
-	return Table[V]{entries: c.Entries, name: name, codec: mustCodec[V](name, codec.State)}
+	return Table[V]{entries: c.Entries, name: name, codec: typed.MustCodec[V](name, codec.State)}
 }
 
 // Get returns a copy of a value. Call Put to save changes to it. The second result is false if the key does not exist.
@@ -102,8 +103,8 @@ type Place struct {
 // Board returns the room's leaderboard of this name, which is initially empty. No table may have the same name. Board panics if the name
 // begins with a dot or contains NUL.
 func (c *RoomContext) Board(name string) Board {
-	c.requireLead("boards")
-	return Board{c.raw.Entries, checkTableName(name)}
+	typed.RequireLead(c, "boards")
+	return Board{c.raw().Entries, checkTableName(name)}
 }
 
 // Add adds points, saturating at the limits of int64, and returns the new score.

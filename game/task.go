@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -39,9 +40,9 @@ type Task[In, Out any] struct {
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	ctx := c.baseContext()
 	arg := Event[In](t.Name).encodeForPart(in)
-	ctx.requireHandler("OnResult", t.Name)
+	typed.RequireHandler(ctx, "game.OnResult", t.Name)
 
-	switch err := ctx.raw.Go(taskName(c, t.Name), arg, encodeTag(handlerID{"OnResult", t.Name}, arg)); err {
+	switch err := ctx.raw().Go(taskName(c, t.Name), arg, typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, arg)); err {
 	case nil:
 		return nil
 	case part.ErrTasks:
@@ -53,7 +54,7 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 
 // Stop cancels this part's tasks with this argument. OnResult does not run for them.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
-	c.baseContext().raw.StopTask(encodeTag(handlerID{"OnResult", t.Name}, Event[In](t.Name).encodeForPart(in)))
+	c.baseContext().raw().StopTask(typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, Event[In](t.Name).encodeForPart(in)))
 }
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.
@@ -61,8 +62,8 @@ func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 // Run's error is logged. err has its text only if it came from [Refuse], so it is safe to pass err on to a client.
 // Put outcomes that the handler must tell apart into Out.
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
-	decode := mustDecoder[In](t.Name)
-	out := mustCodec[Out](t.Name, codec.Own)
+	decode := typed.MustDecoder[In](t.Name)
+	out := typed.MustCodec[Out](t.Name, codec.Own)
 	raw := &part.Task{
 		Timeout:           t.Timeout,
 		MaxAttempts:       t.MaxAttempts,
@@ -78,15 +79,16 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 		if err != nil {
 			return nil, err
 		}
-		return encodePayload(out, &result), nil
+		return typed.EncodePayload(out, &result), nil
 	}
 
-	h := answerHandler(handlerID{"OnResult", t.Name}, codec.Unchecked, f)
-	return Handler[S, C]{h.id, func(l *handlers[S, C]) {
+	id := handlerID{Kind: "game.OnResult", Name: t.Name}
+	h := answerHandler(id, codec.Unchecked, f)
+	return newHandler(id, func(l *handlers[S, C]) {
 		var kind C
 		l.tasks[taskName(kind, t.Name)] = raw
 		h.register(l)
-	}}
+	})
 }
 
 // taskName is the runtime's name of a task. The two parts of a game may have different tasks of the same name.

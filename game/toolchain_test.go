@@ -12,9 +12,9 @@ import (
 
 func TestPayload_WrongTypeDoesNotCompile(t *testing.T) {
 	const source = `package main
-import "gamed/game"
+import ("gamed/game"; "gamed/game/crowd")
 const paid game.Event[int] = "paid"
-var _ = game.OnQuery(paid, func(int, *game.PlayerContext, string, game.Accumulator) {})
+var _ = crowd.OnQuery(paid, func(int, *game.PlayerContext, string, crowd.Accumulator) {})
 var _ = game.OnDeliver(paid, func(*int, *game.PlayerContext, string) error { return nil })
 func main() {}`
 

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
+	"gamed/internal/part/typed"
 )
 
 // Upgrade migrates state from an older schema version, before the part's next handler runs. Versions start at 1, and the current version is
@@ -21,8 +22,8 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 		panic("game: Upgrade cannot convert a state that has its own marshaler: migrate in its unmarshal method, or remove the marshaler")
 	}
 
-	oldCodec := mustCodec[Old]("Upgrade", codec.State)
-	return Handler[S, C]{handlerID{"Upgrade", strconv.Itoa(version)}, func(l *handlers[S, C]) {
+	oldCodec := typed.MustCodec[Old]("Upgrade", codec.State)
+	return newHandler(handlerID{Kind: "game.Upgrade", Name: strconv.Itoa(version)}, func(l *handlers[S, C]) {
 		l.version = max(l.version, version+1)
 		l.upgrades[version] = func(saved []byte) (rest []byte, convert func(*S, C), err error) {
 			var old Old
@@ -30,7 +31,7 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 			_, err = codec.Read(oldCodec, saved, &old, codec.Unchecked)
 			return l.stateCodec.WithoutChanged(saved, oldCodec), func(s *S, c C) { f(s, c, old) }, err
 		}
-	}}
+	})
 }
 
 // Upgrade implements part.Room.

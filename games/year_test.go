@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/games/cards"
 	"gamed/games/duel"
@@ -33,23 +34,23 @@ func voteGame() game.Game {
 	type state struct{ IsUsed bool }
 	open := func(s *state, c *game.RoomContext, _ game.None) (game.None, error) {
 		s.IsUsed = true
-		c.Round("1").Open(10 * time.Second)
+		crowd.RoundOf(c, "1").Open(10 * time.Second)
 		return game.None{}, nil
 	}
 	vote := func(s *state, c *game.PlayerContext, _ game.None) (game.None, error) {
-		if s.IsUsed || !c.Round("1").Add(0, 1) {
+		if s.IsUsed || !crowd.Add(c, "1", 0, 1) {
 			return game.None{}, errors.New("you have voted")
 		}
 		s.IsUsed = true
 		return game.None{}, nil
 	}
-	counted := func(_ *state, c *game.RoomContext, t game.Tally) {
+	counted := func(_ *state, c *game.RoomContext, t crowd.Tally) {
 		c.Broadcast("votes", struct{ Count int64 }{t.Slots[0]})
 		c.Close()
 	}
 	return game.Game{
 		Name:        "vote",
-		Room:        game.RoomOf(game.On("open", open), game.OnTally(counted)),
+		Room:        game.RoomOf(game.On("open", open), crowd.OnTally(counted)),
 		Player:      game.PlayerOf(game.On("vote", vote, game.Members)),
 		PlayerParts: game.EndWithRoom,
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/games/trivia"
 	"gamed/internal/show/showfile"
 )
@@ -57,7 +57,7 @@ func (h *hallFlags) buildDefaults() (showfile.Defaults, error) {
 	if h.cmd.Flags().Changed("time") && (defaults.Seconds < 0.5 || defaults.Seconds > 120) {
 		return defaults, fmt.Errorf("--time %v: want 0.5s to 2m", h.timeLimit)
 	}
-	if h.grace < game.NetworkAllowance || h.grace > trivia.DefaultGrace*time.Second {
+	if h.grace < crowd.NetworkAllowance || h.grace > trivia.DefaultGrace*time.Second {
 		return defaults, fmt.Errorf("--grace %v: want 0.3s to 2s", h.grace)
 	}
 	if defaults.Reading != "" && !defaults.Reading.IsValid() {

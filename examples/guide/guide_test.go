@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -131,14 +132,14 @@ type word struct {
 
 func (w *word) hide(c *game.RoomContext, in word) (game.None, error) {
 	*w = in
-	c.PublishStanding() // clients do not get it
+	crowd.PublishStanding(c) // clients do not get it
 	return game.None{}, nil
 }
 
 type guesser struct{ Tries int }
 
 func (g *guesser) guess(c *game.PlayerContext, in word) (bool, error) {
-	secret := *game.ReadStanding[word](c)
+	secret := *crowd.ReadStanding[word](c)
 	if secret.Text == "" {
 		return false, game.Refuse(protocol.CodeUnavailable, "there is no word yet")
 	}
@@ -150,7 +151,7 @@ var riddles = game.Game{
 	Name: "riddle",
 	Room: game.RoomOf(
 		game.On("hide", (*word).hide, game.Role("host")),
-		game.Standing(func(w word, _ *game.RoomContext) word { return w }),
+		crowd.Standing(func(w word, _ *game.RoomContext) word { return w }),
 	),
 	PlayerParts: game.EndWithRoom,
 	Player:      game.PlayerOf(game.On("guess", (*guesser).guess, game.Members)),
@@ -386,14 +387,14 @@ func TestKarts(t *testing.T) {
 type motion struct{ Round string }
 
 func (m *motion) open(c *game.RoomContext, _ game.None) (motion, error) {
-	round := c.NewRound()
+	round := crowd.NewRound(c)
 	round.Open(10 * time.Second)
 	m.Round = round.Name()
-	c.PublishStanding()
+	crowd.PublishStanding(c)
 	return *m, nil
 }
 
-func (m *motion) counted(c *game.RoomContext, t game.Tally) { c.Broadcast("result", t.Slots[:2]) }
+func (m *motion) counted(c *game.RoomContext, t crowd.Tally) { c.Broadcast("result", t.Slots[:2]) }
 
 type voter struct{ Voted string }
 
@@ -403,11 +404,11 @@ type ballot struct {
 }
 
 func (v *voter) vote(c *game.PlayerContext, in ballot) (game.None, error) {
-	open := game.ReadStanding[motion](c).Round
-	if in.Round != open && c.CatchUp() {
+	open := crowd.ReadStanding[motion](c).Round
+	if in.Round != open && crowd.CatchUp(c) {
 		return game.None{}, nil // the server runs this call again with the current standing
 	}
-	if open == "" || in.Round != open || v.Voted == open || !c.Round(open).Add(in.Choice, 1) {
+	if open == "" || in.Round != open || v.Voted == open || !crowd.Add(c, open, in.Choice, 1) {
 		return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or this motion is not open")
 	}
 	v.Voted = open
@@ -418,8 +419,8 @@ var votes = game.Game{
 	Name: "vote",
 	Room: game.RoomOf(
 		game.On("open", (*motion).open, game.Role("host")),
-		game.OnTally((*motion).counted),
-		game.Standing(func(m motion, _ *game.RoomContext) motion { return m }),
+		crowd.OnTally((*motion).counted),
+		crowd.Standing(func(m motion, _ *game.RoomContext) motion { return m }),
 	),
 	PlayerParts: game.EndWithRoom,
 	Player:      game.PlayerOf(game.On("vote", (*voter).vote, game.Members)),
@@ -493,7 +494,7 @@ func TestVotes(t *testing.T) {
 	bob.OK("vote:", "vote", ballot{round, 1})
 	w.Crash(game.Address{Player: "bob", Topic: "vote:"})
 	bob.Refused(protocol.CodeTooLate, "vote:", "vote", ballot{round, 0})
-	w.Advance(10*time.Second + game.NetworkAllowance)
+	w.Advance(10*time.Second + crowd.NetworkAllowance)
 	want(t, ann.Push("result").Value, "[0,2]")
 }
 

@@ -12,8 +12,9 @@ import (
 	"gamed/protocol"
 )
 
-// crowd puts all bots of a process into one room. They compare its counts, points and ranks with the answers that it has acknowledged.
-var crowd = loadtest.Scenario{Name: "crowd", Help: "play a match and a rematch, and check all results", Players: 5000, Stages: "90s:5000",
+// fullHouse puts all bots of a process into one room. They compare its counts, points and ranks with the answers that it has acknowledged.
+var fullHouse = loadtest.Scenario{Name: "crowd", Help: "play a match and a rematch, and check all results",
+	Players: 5000, Stages: "90s:5000",
 	Play: (&ledger{answers: map[string]map[string]int{}, views: map[string]view{}, totals: map[string]map[int32]int{}}).play}
 
 // ledger is what the bots have seen. All its maps are by round.

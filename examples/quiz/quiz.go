@@ -11,6 +11,7 @@ import (
 
 	"gamed"
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/loadtest/loadcmd"
 	"gamed/protocol"
 )
@@ -53,9 +54,9 @@ var quiz = game.Game{
 		game.On("start", (*match).start, game.Role("host")),
 		game.OnTimer("ask", (*match).ask),
 		game.OnTimer("peek", (*match).peek),
-		game.OnTally((*match).count),
-		game.OnQueryResult(pointsQuery, (*match).rank),
-		game.Standing(func(m match, _ *game.RoomContext) match { return m }),
+		crowd.OnTally((*match).count),
+		crowd.OnQueryResult(pointsQuery, (*match).rank),
+		crowd.Standing(func(m match, _ *game.RoomContext) match { return m }),
 		game.Sync(match.view),
 	),
 	PlayerParts: game.EndWithRoom,
@@ -63,13 +64,13 @@ var quiz = game.Game{
 		game.On("rename", (*contestant).rename, game.Members),
 		game.On("answer", (*contestant).answer, game.Members),
 		game.Read("score", contestant.readScore, game.Members),
-		game.OnQuery(pointsQuery, contestant.report),
-		game.DerivedPushes(contestant.pushScore),
+		crowd.OnQuery(pointsQuery, contestant.report),
+		crowd.DerivedPushes(contestant.pushScore),
 	),
 }
 
 func main() {
-	gamed.MainWith(gamed.Options{Games: []game.Game{quiz}, Extensions: []gamed.Extension{loadcmd.New(crowd)}})
+	gamed.MainWith(gamed.Options{Games: []game.Game{quiz}, Extensions: []gamed.Extension{loadcmd.New(fullHouse)}})
 }
 
 type phase string
@@ -88,8 +89,8 @@ type match struct {
 	Question int    // the index of the question that was asked last
 	Round    string // the round that counts its answers
 	Results  []result
-	Best     []game.Scored
-	Ranking  game.Ranking
+	Best     []crowd.Scored
+	Ranking  crowd.Ranking
 }
 
 // result describes a question that has closed.
@@ -113,7 +114,7 @@ func (m *match) start(c *game.RoomContext, _ game.None) (game.None, error) {
 }
 
 func (m *match) ask(c *game.RoomContext) {
-	round := c.NewRound()
+	round := crowd.NewRound(c)
 	round.Open(answerTime)
 	m.Round = round.Name()
 	m.Question = len(m.Results)
@@ -123,12 +124,12 @@ func (m *match) ask(c *game.RoomContext) {
 
 func (m *match) enter(c *game.RoomContext, next phase) {
 	m.Phase = next
-	c.PublishStanding()
+	crowd.PublishStanding(c)
 }
 
 func (m *match) peek(c *game.RoomContext) {
 	if m.Phase == asking {
-		c.Round(m.Round).Peek()
+		crowd.RoundOf(c, m.Round).Peek()
 		c.After("peek", time.Second)
 	}
 }
@@ -139,7 +140,7 @@ type progress struct {
 }
 
 // count handles the tally of a question. The correct answer leaves the room only now, when no node accepts an answer any more.
-func (m *match) count(c *game.RoomContext, t game.Tally) {
+func (m *match) count(c *game.RoomContext, t crowd.Tally) {
 	if !t.IsFinal {
 		broadcastProgress(c, t)
 		return
@@ -148,11 +149,11 @@ func (m *match) count(c *game.RoomContext, t game.Tally) {
 	q := questions[m.Question]
 	m.Results = append(m.Results, result{Round: t.Round, Correct: q.Correct, Points: q.Points, Counts: [choices]int64(t.Slots[:])})
 	m.enter(c, ranking)
-	c.Query(pointsQuery, game.None{})
+	crowd.Query(c, pointsQuery, game.None{})
 }
 
-func broadcastProgress(c *game.RoomContext, t game.Tally) {
-	status := c.Round(t.Round).Status()
+func broadcastProgress(c *game.RoomContext, t crowd.Tally) {
+	status := crowd.RoundOf(c, t.Round).Status()
 	if !status.IsOpen { // the final tally has overtaken this peek
 		return
 	}
@@ -165,7 +166,7 @@ func broadcastProgress(c *game.RoomContext, t game.Tally) {
 }
 
 // rank stores the leaderboard, and schedules the next question.
-func (m *match) rank(c *game.RoomContext, _ game.None, sum game.QueryResult) {
+func (m *match) rank(c *game.RoomContext, _ game.None, sum crowd.QueryResult) {
 	m.Best = sum.Best[:min(len(sum.Best), boardSize)]
 	m.Ranking = sum.Ranking
 	if len(m.Results) == len(questions) {
@@ -184,7 +185,7 @@ type view struct {
 	Text    string
 	Choices []string
 	Results []result
-	Best    []game.Scored
+	Best    []crowd.Scored
 }
 
 func (m match) view(*game.RoomContext) view {
@@ -216,14 +217,14 @@ type answer struct {
 }
 
 func (p *contestant) answer(c *game.PlayerContext, in answer) (game.None, error) {
-	m := game.ReadStanding[match](c)
-	if in.Round != m.Round && c.CatchUp() {
+	m := crowd.ReadStanding[match](c)
+	if in.Round != m.Round && crowd.CatchUp(c) {
 		return game.None{}, nil // the server runs this call again with the current standing
 	}
 	if _, hasAnswered := p.Choices[in.Round]; hasAnswered {
 		return game.None{}, game.Refuse(protocol.CodeConflict, "you have answered this question")
 	}
-	if m.Phase != asking || in.Round != m.Round || !c.Round(m.Round).Add(in.Choice, 1) {
+	if m.Phase != asking || in.Round != m.Round || !crowd.Add(c, m.Round, in.Choice, 1) {
 		return game.None{}, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 
@@ -243,8 +244,8 @@ func (p contestant) points(m *match) (points int32) {
 	return points
 }
 
-func (p contestant) report(c *game.PlayerContext, _ game.None, sum game.Accumulator) {
-	sum.AddScore(p.points(game.ReadStanding[match](c)), p.Nickname)
+func (p contestant) report(c *game.PlayerContext, _ game.None, sum crowd.Accumulator) {
+	sum.AddScore(p.points(crowd.ReadStanding[match](c)), p.Nickname)
 }
 
 // score is a player's own result. Players with equal points share a rank.
@@ -261,7 +262,7 @@ func (p contestant) score(m *match) score {
 
 // readScore serves a page that has been reloaded, and so has missed the last push.
 func (p contestant) readScore(c *game.PlayerContext, _ game.None) (score, error) {
-	return p.score(game.ReadStanding[match](c)), nil
+	return p.score(crowd.ReadStanding[match](c)), nil
 }
 
 func (p contestant) pushScore(c *game.PlayerContext, _, now *match) {

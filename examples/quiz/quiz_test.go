@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -24,7 +25,7 @@ func choose(p *gametest.Player, choice int) answer {
 	return answer{Round: p.State(topic).Text("round"), Choice: choice}
 }
 
-func finishQuestion(w *gametest.World) { w.Advance(answerTime + game.NetworkAllowance + resultTime) }
+func finishQuestion(w *gametest.World) { w.Advance(answerTime + crowd.NetworkAllowance + resultTime) }
 
 func wantScore(t *testing.T, p *gametest.Player, points, rank int64) {
 	t.Helper()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -15,7 +16,7 @@ func doorGame(name string, guests ...string) game.Game {
 	give := func(_ *game.None, c *game.RoomContext, in struct{ Prize int64 }) (game.None, error) {
 		return game.None{}, c.CheckPrize(in.Prize)
 	}
-	return game.Branched(game.Game{Name: name, Guests: guests, Room: game.RoomOf(
+	return crowd.Branched(game.Game{Name: name, Guests: guests, Room: game.RoomOf(
 		game.On("knock", knock, game.Anyone), game.On("kick", knock, game.Anyone), game.On("give", give, game.Role("host")))})
 }
 

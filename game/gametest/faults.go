@@ -35,15 +35,15 @@ const (
 const lateDelay = 5*time.Second + time.Millisecond
 
 // Faults sets a function that decides the fate of each call and cast between parts. If it is nil, all arrive. It does not apply to clients'
-// calls, to the [game.Standing] that a room publishes, or to the messages that collect a [game.Tally].
+// calls, to the [crowd.Standing] that a room publishes, or to the messages that collect a [crowd.Tally].
 func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 
-// LoseStandings sets a function that decides which players' parts miss a [game.Standing] that their room publishes. Pass nil to disable it.
-// In a real cluster this can happen when a link breaks. A room that collects a round or a query resends its Standing until all parts have
-// it.
+// LoseStandings sets a function that decides which players' parts miss a [crowd.Standing] that their room publishes. Pass nil to disable
+// it. In a real cluster this can happen when a link breaks. A room that collects a round or a query resends its Standing until all parts
+// have it.
 func (w *World) LoseStandings(lose func(player string) bool) { w.loseStanding = lose }
 
-// InVain sets a function that decides which attempts to collect the sum of a [game.Round] fail, as when a node dies during the collection.
+// InVain sets a function that decides which attempts to collect the sum of a [crowd.Round] fail, as when a node dies during the collection.
 // Pass nil to disable it. The World then collects the round again. Before that, the players for which moved returns true may add to the
 // round again: they represent the players that have moved off the dead node.
 func (w *World) InVain(fails func(round string) (moved func(player string) bool, yes bool)) {

@@ -47,7 +47,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 		}
 		moving, attemptFails := w.injectCollectFault(a.Round)
 		isBehind := m.Standing > 0 && len(slices.DeleteFunc(w.local.Subscribers.Missing(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0
-		if !attemptFails && isBehind { // the room then resends its game.Standing, and retries
+		if !attemptFails && isBehind { // the room then resends its crowd.Standing, and retries
 			return
 		}
 		if a.IsFinal() {
@@ -63,7 +63,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(a.Topic), &answer))
 }
 
-// injectCollectFault asks the callback set by World.InVain whether this attempt to collect the sum of a game.Round fails. A failure
+// injectCollectFault asks the callback set by World.InVain whether this attempt to collect the sum of a crowd.Round fails. A failure
 // simulates a dead node, so it also returns the partitions that move to another node.
 func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemptFails bool) {
 	if w.failCollect == nil {
@@ -80,8 +80,8 @@ func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemp
 	return moving, attemptFails
 }
 
-// Silence simulates that all replicas of these players are down, until Silence is called again. Their parts get no [game.Standing], and the
-// players are missing from tallies.
+// Silence simulates that all replicas of these players are down, until Silence is called again. Their parts get no [crowd.Standing], and
+// the players are missing from tallies.
 func (w *World) Silence(players ...string) {
 	clear(w.table.Owner[:])
 	for _, name := range players {

@@ -90,7 +90,7 @@ var (
 	runtimePackage     = reflect.TypeFor[entity.Runtime]().PkgPath()
 	module             = strings.TrimSuffix(runtimePackage, "internal/entity")
 	runnerFrame        = runtimePackage + ".(*Runtime).runGuarded(" // the function that calls all handlers
-	serverFramePattern = regexp.MustCompile(`^(panic\(|runtime[./]|` + regexp.QuoteMeta(module) + `(internal/|game\.))`)
+	serverFramePattern = regexp.MustCompile(`^(panic\(|runtime[./]|` + regexp.QuoteMeta(module) + `(internal/|game(/crowd|/monitor)?\.))`)
 )
 
 // gameStackFrames returns the frames of a handler's stack that are not the server's.

@@ -27,6 +27,7 @@ import (
 	"strings"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -135,7 +136,7 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 		return answer{}, errors.New("to: want another player's name")
 	}
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
-	if c.Cluster().IsIsland() && !a.IDs.hasID(op.ID) {
+	if crowd.IsIsland(c) && !a.IDs.hasID(op.ID) {
 		c.Durable() // so that it is rejected at once while the store is down
 		c.Ask(payment{To: in.To}.receiverAddress(), isLocalRequest, pendingTransfer{Transfer: op, Caller: c.Defer()})
 		return answer{}, nil

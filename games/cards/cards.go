@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -57,7 +58,7 @@ func Game() game.Game {
 		game.OnDelivered(payoutEvent, (*Table).onPayoutDelivered),
 		game.On("play", (*Table).handlePlayCard),
 		game.OnTimer("turn", func(t *Table, c *game.RoomContext) { t.applyCard(c, t.playableCards(t.Turn)[0]) }),
-		game.OnStoppage((*Table).showStoppage),
+		crowd.OnStoppage((*Table).showStoppage),
 		game.OnClose((*Table).cancelAndRefundStakes),
 	)}
 }
@@ -217,13 +218,13 @@ func (*Table) onPayoutDelivered(c *game.RoomContext, _ payment, refused error) {
 func (t *Table) beginTurn(c *game.RoomContext, seat int) {
 	t.Turn = seat
 	t.Until = c.Now().Add(turnDuration)
-	c.AfterPlay("turn", turnDuration+game.NetworkAllowance)
+	c.AfterPlay("turn", turnDuration+crowd.NetworkAllowance)
 }
 
-func (t *Table) showStoppage(c *game.RoomContext, s game.Stoppage) {
+func (t *Table) showStoppage(c *game.RoomContext, s crowd.Stoppage) {
 	t.Stopped = !s.IsOver && t.Phase == "playing"
 	if t.Phase == "playing" {
-		t.Until = c.Now().Add(c.PlayTimeLeft("turn") - game.NetworkAllowance)
+		t.Until = c.Now().Add(c.PlayTimeLeft("turn") - crowd.NetworkAllowance)
 	}
 }
 

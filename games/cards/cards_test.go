@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -106,14 +107,14 @@ func TestTimer_PlaysForIdlePlayers(t *testing.T) {
 	bob := w.Player("bob")
 	topic := sit(w, 10, ann, bob)
 	bob.End()
-	w.Advance(3 * (turnDuration + game.NetworkAllowance))
+	w.Advance(3 * (turnDuration + crowd.NetworkAllowance))
 	bob.OK(topic, "join", nil)
 
 	if bob.State(topic).Int("move") != 3 {
 		t.Errorf("bob's state after rejoining = %s, want move 3", bob.State(topic))
 	}
 
-	w.Advance(7 * (turnDuration + game.NetworkAllowance))
+	w.Advance(7 * (turnDuration + crowd.NetworkAllowance))
 	if a, b := walletOf(t, ann), walletOf(t, bob); a.Coins+b.Coins != 2000 || a.Coins == b.Coins {
 		t.Errorf("wallets = %v and %v, want 2000 coins in total and a winner; state: %s", a, b, ann.State(topic))
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 // Limits of a room.
@@ -50,8 +51,8 @@ func Game() game.Game {
 			game.On("rules", (*room).setRules, game.Role("host")),
 			game.On("mute", (*room).mutePlayer, game.Role("host")),
 			game.OnTimer("poll", (*room).pollReactions),
-			game.Standing(func(r room, _ *game.RoomContext) string { return r.Round }),
-			game.OnTally((*room).broadcastReactionCounts),
+			crowd.Standing(func(r room, _ *game.RoomContext) string { return r.Round }),
+			crowd.OnTally((*room).broadcastReactionCounts),
 		),
 		TextCommands: []game.TextCommand{
 			{Name: "say", Usage: "<text>", Help: "say something in the room joined last", Event: "say", Parse: parseSay},
@@ -104,7 +105,7 @@ type room struct {
 	IsCounting bool    // a new count will be announced
 	WasLarge   bool    // the room has exceeded MaxListed, so it has a saved state, which must expire
 	Rules      *rules  // nil: no host has been here
-	Round      string  // the name of the game.Round that counts reactions; "": they are off
+	Round      string  // the name of the crowd.Round that counts reactions; "": they are off
 	Counts     []int64 // of reactions, as they were pushed last
 	Window     window
 }

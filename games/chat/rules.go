@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -145,8 +146,8 @@ func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
 	return true
 }
 
-// Reactions bypass the room. Each player's part adds them to the counters of a game.Round, and the room reads the sum once a second. All go
-// into one round: a player's additions are kept for only 256 open rounds, and a new round each second would evict those of a show.
+// Reactions bypass the room. Each player's part adds them to the counters of a crowd.Round, and the room reads the sum once a second. All
+// go into one round: a player's additions are kept for only 256 open rounds, and a new round each second would evict those of a show.
 
 type reaction struct {
 	Kind int `limit:"0..7"`
@@ -154,10 +155,10 @@ type reaction struct {
 
 type totals struct{ Counts []int64 }
 
-// react counts a reaction, and is the only handler of the player part. The room's standing is the name of the game.Round that
+// react counts a reaction, and is the only handler of the player part. The room's standing is the name of the crowd.Round that
 // counts reactions, or "" if they are off.
 func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) {
-	if round := *game.ReadStanding[string](c); round == "" || !c.Round(round).Add(in.Kind, 1) {
+	if round := *crowd.ReadStanding[string](c); round == "" || !crowd.Add(c, round, in.Kind, 1) {
 		return game.None{}, game.Refuse(protocol.CodeForbidden, "the host has not switched reactions on")
 	}
 	return game.None{}, nil
@@ -168,21 +169,21 @@ func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 		r.Round = ""
 		r.Counts = nil
 	} else if r.Round == "" {
-		r.Round = c.NewRound().Name()
+		r.Round = crowd.NewRound(c).Name()
 		r.Counts = make([]int64, reactionKinds)
 		c.After("poll", countEvery)
 	}
-	c.PublishStanding()
+	crowd.PublishStanding(c)
 }
 
 // pollReactions asks for the sum. In an empty room the polling ends, and handleJoin begins it again.
 func (r *room) pollReactions(c *game.RoomContext) {
 	if r.Round != "" && c.MemberCount() > 0 {
-		c.Round(r.Round).Peek()
+		crowd.RoundOf(c, r.Round).Peek()
 	}
 }
 
-func (r *room) broadcastReactionCounts(c *game.RoomContext, t game.Tally) {
+func (r *room) broadcastReactionCounts(c *game.RoomContext, t crowd.Tally) {
 	if t.Round == r.Round && !slices.Equal(r.Counts, t.Slots[:reactionKinds]) {
 		r.Counts = slices.Clone(t.Slots[:reactionKinds])
 		c.Broadcast(reactionsPush, totals{r.Counts}, game.Latest("reactions"))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -68,7 +69,7 @@ func (m *match) applyFeedEvent(c *game.RoomContext, e Event) (game.None, error) 
 		m.Odds = odds
 		quotes(c).Put(strconv.Itoa(m.Version), m.Quote)
 		quotes(c).Delete(strconv.Itoa(m.Version - keptQuotes))
-		c.PublishStanding()
+		crowd.PublishStanding(c)
 		c.ExpireAfter(retention)
 	}
 	return game.None{}, nil

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -48,7 +49,7 @@ func Game() game.Game {
 			game.On("event", (*match).applyFeedEvent, game.Role("feed")),
 			game.OnJoin((*match).handleJoin),
 			game.View(match.currentQuote),
-			game.Standing(match.currentQuote),
+			crowd.Standing(match.currentQuote),
 			game.OnTick((*match).publishOdds),
 			game.OnDeliver(betMessage, (*match).acceptBet),
 			game.OnTimer("pay", (*match).queuePayoutBatch),
@@ -106,7 +107,7 @@ var errChanged = game.Refuse(protocol.CodeTooLate, "the odds have changed")
 func (s *slip) placeBet(c *game.PlayerContext, in Bet) (receipt, error) {
 	at := c.Now().Add(-c.Age()).UnixMilli()
 	// After a goal, thousands bet on the stale odds. Their own nodes reject them, so they do not queue up at the match.
-	switch q := game.ReadStanding[Quote](c); {
+	switch q := crowd.ReadStanding[Quote](c); {
 	case !c.IsMember():
 		return receipt{}, game.Refuse(protocol.CodeUnavailable, "this node has no odds for you yet: have you joined %s?", c.Topic())
 	case q.Version > in.Version && q.SinceMS <= at:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -51,7 +52,7 @@ func TestAnswer_OrderOfRejections(t *testing.T) {
 func TestAnswer_RejectedAfterClose(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.start()
-	h.Advance(10*time.Second + game.NetworkAllowance - time.Millisecond)
+	h.Advance(10*time.Second + crowd.NetworkAllowance - time.Millisecond)
 	h.answer("ann", 1, 1)
 	h.Advance(time.Millisecond)
 	h.refused(protocol.CodeOut, "bob", 1, 1)
@@ -74,7 +75,7 @@ func TestJoin_ReturnsOpenQuestionAndOwnAnswer(t *testing.T) {
 	h.joinSees("ann", `{"phase":"question","players":2,"alive":true,"offset":1,`+question+`,"answer":2}`)
 	h.joinSees("bob", `{"phase":"question","players":2,"alive":true,"offset":1,`+question+`}`)
 	h.joinSees("late", `{"phase":"question","players":3,"alive":false,"offset":1,`+question+`}`)
-	h.Advance(6*time.Second + game.NetworkAllowance)
+	h.Advance(6*time.Second + crowd.NetworkAllowance)
 	h.joinSees("ann", `{"phase":"result","players":3,"alive":false,"offset":2}`)
 	h.Player("bob").End()
 	h.joinSees("ann", `{"phase":"result","players":2,"alive":false,"offset":2}`)
@@ -242,7 +243,7 @@ func TestQuestion_UnsavedKeepsItsClock(t *testing.T) {
 		}
 
 		h.answer("ann", 1, 1)
-		h.Advance(5*time.Second + game.NetworkAllowance/2) // bob got the question later than the room sent it
+		h.Advance(5*time.Second + crowd.NetworkAllowance/2) // bob got the question later than the room sent it
 		h.answer("bob", 1, 1)
 		h.LoseStandings(nil)
 		h.Advance(2 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -86,10 +87,10 @@ func (p *contestant) isAdmitted(s *standing) bool { return p.isInRun(s) && !p.is
 
 // handleAnswer accepts an answer for as long as the room keeps the question open.
 func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, error) {
-	s := game.ReadStanding[standing](c)
+	s := crowd.ReadStanding[standing](c)
 	role := p.roleAt(p.scoreBy(c, s, s.Keys))
 	mayBeAhead := s.Phase == over || role == playing && in.Q > s.Q // a push may reach the client before the room's state reaches this node
-	if (mayBeAhead || p.Run != s.Run) && c.CatchUp() {
+	if (mayBeAhead || p.Run != s.Run) && crowd.CatchUp(c) {
 		return in, nil
 	}
 
@@ -109,7 +110,7 @@ func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, err
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
 	case isOpen && in.isLateByOwnWord(s):
 		return in, game.Refuse(protocol.CodeTooLate, "took_ms is more than the question's time")
-	case !isOpen || in.Q != s.Q || !c.Round(roundName(s.Run, strconv.Itoa(s.Q))).Add(in.Choice, 1):
+	case !isOpen || in.Q != s.Q || !crowd.Add(c, roundName(s.Run, strconv.Itoa(s.Q)), in.Choice, 1):
 		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 
@@ -132,7 +133,7 @@ func (in choice) claimedTime(s *standing, arrival time.Duration) time.Duration {
 // isLateByOwnWord reports whether the client's reported time exceeds the question's time limit. A server outage keeps the question open for
 // answers that were held up, but gives nobody more time to think.
 func (in choice) isLateByOwnWord(s *standing) bool {
-	limit := s.Spans.ofQuestion(s.Q) + game.NetworkAllowance + seconds(s.Delay)
+	limit := s.Spans.ofQuestion(s.Q) + crowd.NetworkAllowance + seconds(s.Delay)
 	return in.TookMS != nil && *in.TookMS >= float64(limit.Milliseconds()) // clients round down
 }
 
@@ -165,7 +166,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s *standing, prizesTop
 		c.ExpireAfter(p.retention())
 	}
 	if s.Phase == over && p.Role != finalist { // a finalist still waits for a payout
-		c.Settle()
+		crowd.Settle(c)
 	}
 }
 
@@ -257,7 +258,7 @@ type welcome struct {
 }
 
 func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesTopic string) welcome {
-	s := game.ReadStanding[standing](c)
+	s := crowd.ReadStanding[standing](c)
 	isNewToRun := p.mustBeginRun(s)
 	isEntering := isNewToRun || p.IsAbsent
 	if p.LeftAt != 0 || isEntering {
@@ -296,7 +297,7 @@ func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesT
 }
 
 func (p *contestant) handleLeave(c *game.PlayerContext) {
-	s := game.ReadStanding[standing](c)
+	s := crowd.ReadStanding[standing](c)
 	if s.Run == 0 && p.Run == 0 && p.Claim == "" { // a client can invent any number of shows, and each part would stay in memory
 		c.Close()
 		return

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 const (
@@ -77,7 +78,7 @@ func (r *room) forgetSender(c *game.RoomContext, e erasure) error {
 	if r.Phase == approving {
 		r.determineWinners(c, false)
 	} else {
-		c.PublishStanding()
+		crowd.PublishStanding(c)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
@@ -86,7 +86,7 @@ func TestCounts_AreExact(t *testing.T) {
 			}
 
 			h.forget("eye")
-			h.Advance(5*time.Second + game.NetworkAllowance)
+			h.Advance(5*time.Second + crowd.NetworkAllowance)
 			still := int64(0)
 			for name, in := range alive {
 				c, ok := given[name]

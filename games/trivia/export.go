@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -18,7 +19,7 @@ import (
 
 // cursor is a position in the export. The zero value is the beginning.
 type cursor struct {
-	game.Cursor
+	crowd.Cursor
 	Version string `msgpack:",optional" limit:"..64"` // the version of the questions, because they determine the columns
 	HasGap  bool   `msgpack:"gap,omitempty"`          // an earlier page has said that rows are missing
 	Due     int64  `msgpack:",omitempty"`             // the remaining pages must have at least so many rows with an answer
@@ -53,13 +54,13 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 		in.Due = r.Respondents
 	}
 	in.Version = r.questionsVersion()
-	c.Scan(rowsQuery, pageRequest{Run: r.Run, Questions: r.Of, At: in, Caller: c.Defer()}, in.Cursor)
+	crowd.Scan(c, rowsQuery, pageRequest{Run: r.Run, Questions: r.Of, At: in, Caller: c.Defer()}, in.Cursor)
 	return csvPage{}, nil
 }
 
 var errExportOutdated = game.Refuse(protocol.CodeInvalid, "the show was replaced or edited during the export: export again")
 
-func (r *room) replyWithExportPage(c *game.RoomContext, asked pageRequest, result game.QueryResult) {
+func (r *room) replyWithExportPage(c *game.RoomContext, asked pageRequest, result crowd.QueryResult) {
 	if asked.Run != r.Run {
 		c.Reply(asked.Caller, nil, errExportOutdated)
 		return
@@ -96,8 +97,8 @@ func countRowsWithAnswer(rows []string, questions int) (n int64) {
 }
 
 // describeExportGaps names the groups of players whose rows may be missing. Each becomes a row, so that the file itself says so.
-func (r room) describeExportGaps(c *game.RoomContext, missing game.Uncounted) (gaps []string) {
-	for _, island := range c.Islands().All() {
+func (r room) describeExportGaps(c *game.RoomContext, missing crowd.Uncounted) (gaps []string) {
+	for _, island := range crowd.Islands(c) {
 		if !slices.Contains(strings.Fields(missing.Islands), island.Name) {
 			gaps = append(gaps, "island "+island.Name)
 		}
@@ -115,8 +116,8 @@ func (r room) describeExportGaps(c *game.RoomContext, missing game.Uncounted) (g
 }
 
 // addRow adds the player's row. It leaves out the open question, whose times are not final.
-func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum game.Accumulator) {
-	s := game.ReadStanding[standing](c)
+func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum crowd.Accumulator) {
+	s := crowd.ReadStanding[standing](c)
 	if p.Run > asked.Run || p.IsRowLost {
 		sum.Add(lostRowsSlot, 1)
 	}

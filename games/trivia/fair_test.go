@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/internal/base/timing"
 	"gamed/internal/testkit/tier"
@@ -207,7 +207,7 @@ func (s *sweptShow) playToEnd(faultAt time.Duration) {
 
 // findUnfairness compares each player's role, points and prize with what the player's habit earns.
 func (s *sweptShow) findUnfairness(kind string) (findings []string) {
-	const tolerance = 2 * 500 * game.NetworkAllowance / (sweptSeconds * time.Second) // points, in two questions
+	const tolerance = 2 * 500 * crowd.NetworkAllowance / (sweptSeconds * time.Second) // points, in two questions
 	for _, p := range s.phones {
 		want := self{Role: "eliminated"}
 		switch isRight := !p.isWrong && !p.isIdle; {
@@ -275,7 +275,7 @@ func TestClock_ClientCannotStopIt(t *testing.T) {
 		}
 	}
 
-	h.Advance(game.NetworkAllowance)
+	h.Advance(crowd.NetworkAllowance)
 	if result := h.last("ann", "result"); result.Has("stoppage_ms") {
 		t.Errorf("result = %s, want no stoppage_ms", result)
 	}
@@ -405,7 +405,7 @@ func TestGrace_IsSkippedWhenAllHaveAnswered(t *testing.T) {
 	h.answer("ann", 1, 1)
 	h.Advance(10 * time.Second)
 	h.status(`"phase":"question"`)
-	h.Advance(game.NetworkAllowance)
+	h.Advance(crowd.NetworkAllowance)
 	h.status(`"phase":"result"`)
 }
 

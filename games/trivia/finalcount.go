@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 // This file counts the finalists. Until the host approves the winners, the count is repeated if it has missed players who are back. Each
@@ -34,7 +35,7 @@ func finalRoundName(run int64, recounts int) string {
 
 func (r *room) countFinalists(c *game.RoomContext) {
 	r.enterPhase(c, judging)
-	c.Round(finalRoundName(r.Run, r.Recounts)).Collect()
+	crowd.RoundOf(c, finalRoundName(r.Run, r.Recounts)).Collect()
 }
 
 func (r *room) recountFinalists(c *game.RoomContext, isPreapproved bool) {
@@ -44,7 +45,7 @@ func (r *room) recountFinalists(c *game.RoomContext, isPreapproved bool) {
 	r.countFinalists(c)
 }
 
-func (r *room) handleFinalCount(c *game.RoomContext, t game.Tally) {
+func (r *room) handleFinalCount(c *game.RoomContext, t crowd.Tally) {
 	b := board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted}
 	r.applyEarlyErasures(c, &b)
 	r.saveLeaderboard(c, b)
@@ -61,7 +62,7 @@ func listsIsland(list, island string) bool { return slices.Contains(strings.Fiel
 
 // canRecount reports whether all islands of the last count are available. Otherwise a recount would take their winners' shares away.
 func (r room) canRecount(c *game.RoomContext) bool {
-	return !slices.ContainsFunc(c.Islands().All(), func(i game.Island) bool {
+	return !slices.ContainsFunc(crowd.Islands(c), func(i crowd.Island) bool {
 		return listsIsland(r.Islands, i.Name) && (!i.IsConnected(c.Now()) || !i.IsCounted)
 	})
 }
@@ -71,7 +72,7 @@ func (r room) returnedIslands(c *game.RoomContext) (names []string) {
 	if !r.LacksFinalists || !r.canRecount(c) {
 		return nil
 	}
-	for _, i := range c.Islands().All() {
+	for _, i := range crowd.Islands(c) {
 		isWelcome := i.IsCounted || slices.Contains(r.LostIslands, i.Name)
 		if isWelcome && i.IsConnected(c.Now()) && !listsIsland(r.Islands, i.Name) {
 			names = append(names, i.Name)
@@ -83,17 +84,17 @@ func (r room) returnedIslands(c *game.RoomContext) (names []string) {
 // noteExcludedIsland records whether the host has excluded an island only because the count of the finalists could not reach it.
 func (r *room) noteExcludedIsland(c *game.RoomContext, name string) {
 	r.LostIslands = slices.DeleteFunc(r.LostIslands, func(lost string) bool { return lost == name })
-	isLost := func(i game.Island) bool { return i.Name == name && !i.IsConnected(c.Now()) }
-	if r.Phase == judging && slices.ContainsFunc(c.Islands().All(), isLost) {
+	isLost := func(i crowd.Island) bool { return i.Name == name && !i.IsConnected(c.Now()) }
+	if r.Phase == judging && slices.ContainsFunc(crowd.Islands(c), isLost) {
 		r.LostIslands = append(r.LostIslands, name)
 	}
 }
 
 // recountOrKeepWaiting runs during the approval. unreachable describes the players whom the last poll has missed.
-func (r *room) recountOrKeepWaiting(c *game.RoomContext, unreachable game.Uncounted) {
+func (r *room) recountOrKeepWaiting(c *game.RoomContext, unreachable crowd.Uncounted) {
 	returned := r.returnedIslands(c)
 	for _, island := range returned {
-		c.Islands().SetCounted(island, true)
+		crowd.SetCounted(c, island, true)
 	}
 
 	b, _ := boards(c).Get("")
@@ -115,7 +116,7 @@ func (f finalCount) approvalPollInterval() time.Duration {
 // enterFinalCount adds the player's score to the current count, and reports whether that was still open. If the room reopens the round for
 // this part, it republishes its standing, and the part tries again.
 func (p *contestant) enterFinalCount(c *game.PlayerContext, s *standing, points int32) bool {
-	if !c.Round(finalRoundName(p.Run, s.Recounts)).SetScore(points, p.finalistLabel()) {
+	if !crowd.SetScore(c, finalRoundName(p.Run, s.Recounts), points, p.finalistLabel()) {
 		return false
 	}
 	p.Recounts = s.Recounts
@@ -132,5 +133,5 @@ func (p *contestant) enterRecount(c *game.PlayerContext, s *standing) {
 		return
 	}
 	p.Role = banned
-	c.Round(roundName(p.Run, "owed")).Add(prizeSlot, -1)
+	crowd.Add(c, roundName(p.Run, "owed"), prizeSlot, -1)
 }

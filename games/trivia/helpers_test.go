@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/games/bank"
 	"gamed/protocol"
@@ -63,7 +64,7 @@ func (h hall) refused(code protocol.Code, player string, q, choice int64) {
 }
 
 // result moves the clock until the open question has its result.
-func (h hall) result() { h.Advance(10*time.Second + game.NetworkAllowance) }
+func (h hall) result() { h.Advance(10*time.Second + crowd.NetworkAllowance) }
 
 func (h hall) pause() { h.Advance(3 * time.Second) }
 

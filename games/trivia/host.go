@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -44,10 +45,10 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	}
 
 	*r = room{
-		Run: max(r.Run+1, c.Islands().LastPayout().Number+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
+		Run: max(r.Run+1, crowd.ReportedPayout(c).Number+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), settlement: r.carryOver(r.Run),
 		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace, Style: show.Style,
-		GivenUpBefore: c.Displaced().GivenUp,
+		GivenUpBefore: crowd.CountDisplaced(c).GivenUp,
 	}
 	c.ExpireAfter(0) // cancels the expiry that expireIfUnopened has set
 	c.Cancel("next") // cancels a start that waits for the end of an outage
@@ -59,8 +60,8 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	rememberSettings(c, show)
 	keepPictures(c, show)
 	boards(c).Delete("")
-	if game.Mirrored[board](c).Run != 0 { // an erasure would no longer find the names in it
-		c.Mirror(board{})
+	if crowd.Mirrored[board](c).Run != 0 { // an erasure would no longer find the names in it
+		crowd.Mirror(c, board{})
 	}
 	r.openLobby(c)
 	includeConnectedIslands(c)
@@ -81,9 +82,9 @@ func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 // includeConnectedIslands includes all connected clusters in the tallies again, even those that were excluded in an earlier show or before
 // the start.
 func includeConnectedIslands(c *game.RoomContext) {
-	for _, island := range c.Islands().All() {
+	for _, island := range crowd.Islands(c) {
 		if island.IsConnected(c.Now()) {
-			c.Islands().SetCounted(island.Name, true)
+			crowd.SetCounted(c, island.Name, true)
 		}
 	}
 }
@@ -91,7 +92,7 @@ func includeConnectedIslands(c *game.RoomContext) {
 // excludeIsland lets the show continue without one of its islands. An unreachable island normally times out. But if half of them or more
 // are unreachable, none does, and the show waits until they return or the host excludes them.
 func (r *room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
-	if !c.Islands().SetCounted(in.Island, false) {
+	if !crowd.SetCounted(c, in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
 	}
 	r.noteExcludedIsland(c, in.Island)
@@ -129,7 +130,7 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 
 	r.OpenFor -= left
 	r.SkipsGrace = r.SkipsGrace || r.Key == 0 && !r.Asked.IsPoll
-	c.Round(r.questionRoundName()).Shorten(r.OpenFor + r.extraTime())
+	crowd.RoundOf(c, r.questionRoundName()).Shorten(r.OpenFor + r.extraTime())
 	r.broadcastStage(c)
 	return none, nil
 }
@@ -268,7 +269,7 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	if r.Run == 0 || r.Phase >= paying {
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	}
-	c.Round(r.questionRoundName()).Shorten(0)
+	crowd.RoundOf(c, r.questionRoundName()).Shorten(0)
 	r.endOverdue(c)
 	c.Cancel("next")
 	r.applyEarlyErasures(c, &board{})
@@ -325,8 +326,8 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		Winners:         r.Winners,
 		HasExport:       r.HasExport,
 		Stoppages:       nil,
-		Returning:       c.Displaced().Returning,
-		GivenUp:         max(c.Displaced().GivenUp-r.GivenUpBefore, 0),
+		Returning:       crowd.CountDisplaced(c).Returning,
+		GivenUp:         max(crowd.CountDisplaced(c).GivenUp-r.GivenUpBefore, 0),
 		Islands:         nil,
 		AlreadyPaid:     r.AlreadyPaid,
 		Code:            r.Code,
@@ -345,7 +346,7 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		s.Stoppages = append(s.Stoppages, r.Stoppages.ofQuestion(q))
 	}
 
-	for _, i := range c.Islands().All() {
+	for _, i := range crowd.Islands(c) {
 		s.Islands = append(s.Islands, island{
 			Name:        i.Name,
 			Players:     i.Players,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/games/bank"
 	"gamed/internal/testkit/tier"
@@ -667,11 +668,11 @@ func TestIsland_NotBlamedForHubStoreOutage(t *testing.T) {
 func TestBranch_ReadsStateOfOtherVersion(t *testing.T) {
 	type older struct{ N int }
 	type newer struct{ N, M int }
-	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+	a := newArchipelago(t, 1, 1, crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("add", func(s *older, _ *game.RoomContext, _ game.None) (game.None, error) { s.N++; return game.None{}, nil }, game.Anyone))}))
 	a.does("add", "{}")
 	a.pass(time.Second)
-	a.islands[0].Restart(game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+	a.islands[0].Restart(crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.OnJoin(func(*newer, *game.RoomContext, game.None) error { return nil }),
 		game.View(func(s newer, _ *game.RoomContext) newer { return s }))}))
 	ann := a.join(a.islands[0].World, "ann")
@@ -719,17 +720,17 @@ func TestLead_DoesNoPerPlayerWork(t *testing.T) {
 func TestLead_ReceivesMessagesOnce(t *testing.T) {
 	const posted game.Event[string] = "post"
 	type notes struct{ All []string }
-	wall := game.Branched(game.Game{Name: "wall",
+	wall := crowd.Branched(game.Game{Name: "wall",
 		Room: game.RoomOf(
 			game.On("open", func(*notes, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }, game.Role("host")),
 			game.Read("read", func(s notes, _ *game.RoomContext, _ game.None) (notes, error) { return s, nil }, game.Anyone),
-			game.Standing(func(_ notes, c *game.RoomContext) struct{ Text string } {
-				return game.Mirrored[struct{ Text string }](c)
+			crowd.Standing(func(_ notes, c *game.RoomContext) struct{ Text string } {
+				return crowd.Mirrored[struct{ Text string }](c)
 			}),
 			game.OnDeliver(posted, func(s *notes, c *game.RoomContext, text string) error {
 				s.All = append(s.All, c.From().Player+text[:2])
-				c.Mirror(struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
-				c.PublishStanding()
+				crowd.Mirror(c, struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
+				crowd.PublishStanding(c)
 				return nil
 			})),
 		PlayerParts: game.OutliveRoom,
@@ -739,7 +740,7 @@ func TestLead_ReceivesMessagesOnce(t *testing.T) {
 				return game.None{}, nil
 			}),
 			game.Read("last", func(_ game.None, c *game.PlayerContext, _ game.None) (struct{ Text string }, error) {
-				return *game.ReadStanding[struct{ Text string }](c), nil
+				return *crowd.ReadStanding[struct{ Text string }](c), nil
 			})),
 	})
 
@@ -772,9 +773,9 @@ func TestIsland_Request(t *testing.T) {
 	type place struct{ Island string }
 	type answers struct{ All []string }
 	asked := 0
-	wall := game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+	wall := crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("ask", func(_ *answers, c *game.RoomContext, in place) (game.None, error) {
-			c.Islands().Ask(in.Island, game.Address{Topic: "wall:plain"}, "where", in)
+			crowd.AskIsland(c, in.Island, game.Address{Topic: "wall:plain"}, "where", in)
 			return game.None{}, nil
 		}, game.Anyone),
 		game.OnAsk("where", func(_ answers, _ *game.RoomContext, in place) (place, error) {
@@ -812,7 +813,7 @@ func TestIsland_Request(t *testing.T) {
 }
 
 func TestIsland_PushToOnePlayer(t *testing.T) {
-	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+	a := newArchipelago(t, 1, 1, crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("wave", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 			c.Send("ann", "only", nil)
 			c.Broadcast("others", nil, game.Except("ann"))
@@ -857,7 +858,7 @@ func TestBridge_CorruptMessagesCauseNoPanic(t *testing.T) {
 
 func TestBranch_SkipsOnCreate(t *testing.T) {
 	type deck struct{ Cards int }
-	a := newArchipelago(t, 1, 0, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+	a := newArchipelago(t, 1, 0, crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.OnCreate(func(s *deck, _ *game.RoomContext) { s.Cards += 52 }),
 		game.Read("read", func(s deck, _ *game.RoomContext, _ game.None) (deck, error) { return s, nil }, game.Anyone))}))
 	ann := a.join(a.hub, "ann")
@@ -868,10 +869,10 @@ func TestBranch_SkipsOnCreate(t *testing.T) {
 
 // A handler that panics on every reply must block neither the island's other reports nor the lead's heartbeat.
 func TestAnswer_PanicBlocksNothing(t *testing.T) {
-	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+	a := newArchipelago(t, 1, 1, crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("ask", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 			c.Broadcast("asking", nil) // a branch reports its members after its first cue
-			c.Islands().Ask("a", game.Address{Topic: "wall:plain"}, "where", game.None{})
+			crowd.AskIsland(c, "a", game.Address{Topic: "wall:plain"}, "where", game.None{})
 			return game.None{}, nil
 		}, game.Anyone),
 		game.OnAsk("where", func(game.None, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }),
@@ -896,7 +897,7 @@ func TestAnswer_PanicBlocksNothing(t *testing.T) {
 func TestFeed_DurableMessageSurvivesRestart(t *testing.T) {
 	const paid game.Event[game.None] = "paid"
 	type till struct{ N int }
-	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall",
+	a := newArchipelago(t, 1, 1, crowd.Branched(game.Game{Name: "wall",
 		Room: game.RoomOf(
 			game.OnDeliver(paid, func(s *till, _ *game.RoomContext, _ game.None) error { s.N++; return nil }),
 			game.Read("read", func(s till, _ *game.RoomContext, _ game.None) (till, error) { return s, nil }, game.Anyone)),
@@ -970,7 +971,7 @@ func TestStore_NeededOnlyForPrize(t *testing.T) {
 }
 
 func TestBridge_SwappedCannotTakeOverHub(t *testing.T) {
-	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf[game.None]()}))
+	a := newArchipelago(t, 1, 1, crowd.Branched(game.Game{Name: "wall", Room: game.RoomOf[game.None]()}))
 	a.pass(time.Second)
 	a.hub.Player("swapped").Refused(protocol.CodeConflict, a.topic, "bridge_take_cues", nil)
 }

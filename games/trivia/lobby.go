@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -59,8 +60,8 @@ func newestNames(c *game.RoomContext) game.Table[[]namedPlayer] {
 }
 
 // addName adds the player to the result of the query "names", if the player is a member with a nickname.
-func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator) {
-	s := game.ReadStanding[standing](c)
+func (p contestant) addName(c *game.PlayerContext, _ int64, sum crowd.Accumulator) {
+	s := crowd.ReadStanding[standing](c)
 	if isPresentable := p.Nick != "" && p.Role != banned; isPresentable && p.isAdmitted(s) && c.IsMember() {
 		sinceOpening := p.NamedAt - time.Unix(0, p.Run).Add(s.ClockOffset).Unix() // finer scores would make the ranking large
 		sum.AddScore(int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
@@ -97,7 +98,7 @@ func (r *room) pollNames(c *game.RoomContext) {
 	if c.MemberCount() == 0 {
 		r.saveNames(c, nil)
 	} else if r.listsNames(c) {
-		c.Query(namesQuery, r.Run)
+		crowd.Query(c, namesQuery, r.Run)
 	}
 
 	if c.MemberCount() > 0 || hasBranches(c) { // otherwise the next join restarts the polling. With branches, this room sees no joins
@@ -105,13 +106,13 @@ func (r *room) pollNames(c *game.RoomContext) {
 	}
 }
 
-func (r *room) handleNames(c *game.RoomContext, run int64, result game.QueryResult) {
+func (r *room) handleNames(c *game.RoomContext, run int64, result crowd.QueryResult) {
 	if run == r.Run {
 		r.saveNames(c, result.Best)
 	}
 }
 
-func (r *room) saveNames(c *game.RoomContext, newest []game.Scored) {
+func (r *room) saveNames(c *game.RoomContext, newest []crowd.Scored) {
 	b := board{Best: newest, Banned: r.Banned}
 	r.editNames(&b, r.HasLobby)
 	var names []namedPlayer
@@ -141,7 +142,7 @@ func (l *lobbyState) editNames(b *board, marksNamesakes bool) {
 	}
 }
 
-func nickOf(s game.Scored) string {
+func nickOf(s crowd.Scored) string {
 	nick, _, _ := strings.Cut(s.Label, labelSeparator)
 	return cmp.Or(nick, s.Player)
 }

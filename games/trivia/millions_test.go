@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/games/bank"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
@@ -28,7 +29,7 @@ func (*stand) roar(c *game.PlayerContext, in roar) (out struct{ Counts [2]int64 
 	random := rand.New(rand.NewPCG(in.Seed, 0))
 	for range in.Size {
 		choice := random.IntN(2)
-		if !c.Round(in.Round).Add(choice, 1) {
+		if !crowd.Add(c, in.Round, choice, 1) {
 			return out, game.Refuse(protocol.CodeTooLate, "closed")
 		}
 		out.Counts[choice]++
@@ -53,7 +54,7 @@ func TestSimIslands(t *testing.T) {
 // withStands returns trivia with the event roar.
 func withStands() game.Game {
 	g := Game()
-	stands := game.Branched(game.Game{Name: g.Name, Room: g.Room, PlayerParts: game.OutliveRoom,
+	stands := crowd.Branched(game.Game{Name: g.Name, Room: g.Room, PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(game.On("roar", (*stand).roar))})
 	contestants := g.Player
 	g.PlayerParts = game.OutliveRoom

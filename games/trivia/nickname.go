@@ -14,6 +14,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -32,7 +33,7 @@ const (
 // setNickname sets what others see of this player. Nicknames need not be unique.
 func (p *contestant) setNickname(c *game.PlayerContext, in nickname) (nickname, error) {
 	nick, err := cleanNickname(in.Nick)
-	s := game.ReadStanding[standing](c)
+	s := crowd.ReadStanding[standing](c)
 	isRenamed := s.Renames.findNick(c.Player()) != ""
 	isFixed := isRenamed || p.Nick != "" && len(p.Answers) > 0 // the host may be looking for this name, to ban it
 	switch {
@@ -205,7 +206,7 @@ func playerTag(player string) string {
 }
 
 // findNamesakes returns the indexes of the names that need their playerTag. A name with a # does, because it may imitate a tag.
-func findNamesakes(list []game.Scored) (indexes []int) {
+func findNamesakes(list []crowd.Scored) (indexes []int) {
 	folded := make([]string, len(list))
 	counts := map[string]int{}
 	for i, s := range list {

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -39,7 +40,7 @@ type Pace struct {
 const DefaultGrace = 2
 
 func isValidGrace(grace float64) bool {
-	return grace >= game.NetworkAllowance.Seconds() && grace <= DefaultGrace
+	return grace >= crowd.NetworkAllowance.Seconds() && grace <= DefaultGrace
 }
 
 // extraTime returns how much longer a question's round is open than its players are told, beyond the allowance that every round has.
@@ -47,7 +48,7 @@ func (r room) extraTime() time.Duration {
 	if r.SkipsGrace {
 		return seconds(r.Delay)
 	}
-	return seconds(r.Delay) + seconds(cmp.Or(r.Grace, DefaultGrace)) - game.NetworkAllowance
+	return seconds(r.Delay) + seconds(cmp.Or(r.Grace, DefaultGrace)) - crowd.NetworkAllowance
 }
 
 func (r room) readingTime() time.Duration {
@@ -82,8 +83,8 @@ func (s *standing) hideReading() {
 
 // addProgress counts a player who may still answer the open question. Comparing the answers with the number of members would be unsafe:
 // guests who answer and leave could close the question for all others.
-func (p contestant) addProgress(c *game.PlayerContext, _ string, sum game.Accumulator) {
-	s := game.ReadStanding[standing](c)
+func (p contestant) addProgress(c *game.PlayerContext, _ string, sum crowd.Accumulator) {
+	s := crowd.ReadStanding[standing](c)
 	if p.Answers.has(s.Q) || !p.isAdmitted(s) || p.roleAt(p.scoreBy(c, s, s.Keys)) != playing {
 		return
 	}
@@ -116,23 +117,23 @@ func (r *room) checkProgress(c *game.RoomContext, answered int64) {
 	c.After("poll", peekEvery)
 	isGraceNear := !r.SkipsGrace && r.openQuestion(c).Left <= 2*peekEvery
 	if mayEnd := r.ClosesWhenDone || isGraceNear; mayEnd && r.AwaitsAll && answered > 0 {
-		c.Query(progressQuery, r.questionRoundName())
+		crowd.Query(c, progressQuery, r.questionRoundName())
 	}
 }
 
 // handleProgress closes a question that all have answered. It trusts only a complete sum, and does not wait for the video delay, because no
 // answer is left to come. Without auto_close the question keeps its time, and only skips the grace period.
-func (r *room) handleProgress(c *game.RoomContext, round string, t game.QueryResult) {
+func (r *room) handleProgress(c *game.RoomContext, round string, t crowd.QueryResult) {
 	isCurrent := r.Phase == asking && round == r.questionRoundName()
 	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasPartialCluster()
 	haveAllAnswered := isCurrent && isComplete && t.Slots[0] == 0
 	switch {
 	case !haveAllAnswered:
 	case r.ClosesWhenDone:
-		c.Round(r.questionRoundName()).Shorten(0)
+		crowd.RoundOf(c, r.questionRoundName()).Shorten(0)
 	case !r.SkipsGrace:
 		r.SkipsGrace = true
-		c.Round(r.questionRoundName()).Shorten(r.OpenFor + r.extraTime())
+		crowd.RoundOf(c, r.questionRoundName()).Shorten(r.OpenFor + r.extraTime())
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -44,7 +45,7 @@ func (p *pauseState) endOverdue(c *game.RoomContext) {
 
 // handleStoppage runs when a server outage stops the show's clock, and when the clock resumes. It tells the clients' pages why they are
 // waiting.
-func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
+func (r *room) handleStoppage(c *game.RoomContext, s crowd.Stoppage) {
 	if r.Run == 0 {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 // This file implements the finale: the finalists' player parts add their scores to the round "win", the room publishes a payout, and each
@@ -23,8 +24,8 @@ type payout struct {
 	Cutoff     int32 // the lowest score that wins
 	IsApproved bool  // false only in a state that version 0.2 has stored during the approval
 	Banned     banList
-	Uncounted  game.Uncounted // these players have no share, because the prize was divided without them
-	ClaimKey   string         `msgpack:",omitempty"` // the secret from which the winners' claim codes are derived
+	Uncounted  crowd.Uncounted // these players have no share, because the prize was divided without them
+	ClaimKey   string          `msgpack:",omitempty"` // the secret from which the winners' claim codes are derived
 
 	// The islands store these for a hub that is restored; see lastPayout.
 	Total    int64  `msgpack:",omitempty"`
@@ -166,7 +167,7 @@ const roundKeepAlive = time.Minute
 // handleOwedPrizesTally receives the count of unpaid prizes, and announces the winners once all prizes have reached their accounts. It does
 // not wait for winners on unresponsive partitions, and never longer than payoutTimeout. After the announcement it keeps polling, so that
 // operators can see that prizes are outstanding.
-func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
+func (r *room) handleOwedPrizesTally(c *game.RoomContext, t crowd.Tally) {
 	if r.Phase == approving {
 		r.recountOrKeepWaiting(c, t.Uncounted)
 		return
@@ -213,7 +214,7 @@ func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
 		return
 	default:
 		p.Role = finalist
-		c.Round(roundName(p.Run, "owed")).Add(prizeSlot, 1)
+		crowd.Add(c, roundName(p.Run, "owed"), prizeSlot, 1)
 	}
 	p.IsJudged = true
 	p.Points = sc.points
@@ -248,7 +249,7 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizes
 			return
 		}
 	}
-	c.Round(roundName(p.Run, "owed")).Add(prizeSlot, -1)
+	crowd.Add(c, roundName(p.Run, "owed"), prizeSlot, -1)
 }
 
 // onPrizeCredited is called when the account has the prize. A rejected prize is left to an operator, so that the show can end.
@@ -256,14 +257,14 @@ func (p *contestant) onPrizeCredited(c *game.PlayerContext, sent Credit, refused
 	if refused != nil {
 		c.KeepDeadLetter()
 		p.IsPrizeRejected = p.IsPrizeRejected || sent.Run == p.Run
-		c.Round(roundName(sent.Run, "owed")).Add(refusedSlot, 1)
+		crowd.Add(c, roundName(sent.Run, "owed"), refusedSlot, 1)
 	}
-	c.Round(roundName(sent.Run, "owed")).Add(prizeSlot, -1)
+	crowd.Add(c, roundName(sent.Run, "owed"), prizeSlot, -1)
 }
 
 // onWithholdingReported settles a banned winner's prize only now, so that the announcement of the winners includes it as unpaid.
 func (*contestant) onWithholdingReported(c *game.PlayerContext, run int64, _ error) {
-	c.Round(roundName(run, "owed")).Add(prizeSlot, -1)
+	crowd.Add(c, roundName(run, "owed"), prizeSlot, -1)
 }
 
 // handleWithheldShare handles the message of a winner whom an operator has banned since the finalists were counted.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -48,7 +49,7 @@ func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (stru
 
 // requestPIN renews the show's PIN, or picks a random one. A show with islands has none, because the islands could not look it up.
 func (r *room) requestPIN(c *game.RoomContext, try int) {
-	if c.Cluster().IsIsland() || try > maxPINTries {
+	if crowd.IsIsland(c) || try > maxPINTries {
 		return
 	}
 

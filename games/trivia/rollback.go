@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 // This file handles a room that has returned to an earlier run. A power cut or a restore can make a hub lose its last "open", while the
@@ -40,13 +41,13 @@ func (f finishedRuns) mayContain(run int64) bool {
 }
 
 // lastPayout returns what the islands must remember. A payout of version 0.2 has no total, and counts as the whole prize.
-func (r room) lastPayout() game.Payout {
+func (r room) lastPayout() crowd.Payout {
 	for _, p := range slices.Backward(r.Payouts) {
 		if p.IsApproved && p.Share > 0 {
-			return game.Payout{Number: p.Run, Total: cmp.Or(p.Total, math.MaxInt64), Key: p.Division}
+			return crowd.Payout{Number: p.Run, Total: cmp.Or(p.Total, math.MaxInt64), Key: p.Division}
 		}
 	}
-	return game.Payout{}
+	return crowd.Payout{}
 }
 
 // divisionKey returns a hash of all that decides who wins how much.
@@ -57,7 +58,7 @@ func (r room) divisionKey(b board) string {
 
 // paidBeforeRestore returns how much of this run's prize was awarded in a state that the hub has lost.
 func (r room) paidBeforeRestore(c *game.RoomContext, division string) int64 {
-	switch last := c.Islands().LastPayout(); {
+	switch last := crowd.ReportedPayout(c); {
 	case last.Number < r.Run:
 		return 0
 	case last.Number > r.Run: // the islands know only the latest payout, so this prize may have been paid too

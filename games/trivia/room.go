@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -52,7 +53,7 @@ type room struct {
 	Respondents       int64 `msgpack:",omitempty"`
 	ErasedRespondents int64 `msgpack:",omitempty"`
 
-	GivenUpBefore int `msgpack:",omitempty"` // game.Displaced.GivenUp when this run was opened
+	GivenUpBefore int `msgpack:",omitempty"` // crowd.Displaced.GivenUp when this run was opened
 
 	AwaitsAll   bool `msgpack:",omitempty"` // the room polls for players who may still answer
 	SkipsGrace  bool `msgpack:",omitempty"` // the open question is void, or all have answered it
@@ -82,9 +83,9 @@ type room struct {
 type board struct {
 	Run       int64
 	Seq       int
-	Best      []game.Scored
-	Ranking   game.Ranking
-	Uncounted game.Uncounted
+	Best      []crowd.Scored
+	Ranking   crowd.Ranking
+	Uncounted crowd.Uncounted
 	Banned    banList // banned since the scores were collected, so they may still be in Best
 	Namesakes []int   `msgpack:",omitempty"` // indexes into Best of the nicknames that need a playerTag
 }
@@ -131,9 +132,9 @@ func (r *room) publishPhase(c *game.RoomContext, p phase) {
 		r.RankedSeq = r.Seq
 	}
 	if isQuiet {
-		c.PublishStandingQuietly()
+		crowd.PublishStandingQuietly(c)
 	} else {
-		c.PublishStanding()
+		crowd.PublishStanding(c)
 	}
 	r.updateExpiry(c)
 }
@@ -143,7 +144,7 @@ func (r *room) publishPhase(c *game.RoomContext, p phase) {
 func (r room) isQuietChange(c *game.RoomContext, next phase) bool {
 	opens := r.Phase != asking && next == asking
 	closes := r.Phase == asking && next == ranking
-	hasCountedAll := r.Result.Uncounted == 0 && !r.Gaps.ofQuestion(r.Q).HasPartialCluster() && len(c.Islands().All()) < 2
+	hasCountedAll := r.Result.Uncounted == 0 && !r.Gaps.ofQuestion(r.Q).HasPartialCluster() && len(crowd.Islands(c)) < 2
 	return opens || closes && hasCountedAll
 }
 
@@ -175,7 +176,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	hasGrace := r.extraTime() > seconds(r.Delay)
 	r.AwaitsAll = (hasGrace || r.ClosesWhenDone) && c.MemberCount() <= maxAwaited
 
-	c.Round(r.questionRoundName()).Open(r.Span + r.extraTime())
+	crowd.RoundOf(c, r.questionRoundName()).Open(r.Span + r.extraTime())
 	c.After("overdue", r.Span+r.extraTime()+longStoppage)
 	r.enterPhase(c, asking)
 	c.Broadcast(questionPush, r.questionWithTimeLeft(c))
@@ -184,7 +185,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	}
 }
 
-func hasBranches(c *game.RoomContext) bool { return c.Islands().All() != nil }
+func hasBranches(c *game.RoomContext) bool { return crowd.Islands(c) != nil }
 
 func isBranch(c *game.RoomContext) bool {
 	_, _, branch, ok := protocol.SplitBranch(c.Topic())
@@ -193,7 +194,7 @@ func isBranch(c *game.RoomContext) bool {
 
 // voidWithoutCount cancels an overdue question. A void question changes nobody's score, so its result needs no sum.
 func (r *room) voidWithoutCount(c *game.RoomContext) {
-	c.Round(r.questionRoundName()).Shorten(0)
+	crowd.RoundOf(c, r.questionRoundName()).Shorten(0)
 	r.Key = 0
 	r.Keys = setAt(r.Keys, r.Q-1, 0)
 	if r.Result.Q == 0 || r.Phase == ranking { // there is no earlier count of the players who are not eliminated
@@ -205,14 +206,14 @@ func (r *room) voidWithoutCount(c *game.RoomContext) {
 
 func (r *room) pollTally(c *game.RoomContext) {
 	if r.Phase == asking {
-		c.Round(r.questionRoundName()).Peek()
+		crowd.RoundOf(c, r.questionRoundName()).Peek()
 	} else if r.Phase >= approving {
-		c.Round(r.tallyRoundName("owed")).Peek()
+		crowd.RoundOf(c, r.tallyRoundName("owed")).Peek()
 	}
 }
 
 // handleTally ignores a sum that arrives in the wrong phase: the host has aborted the show, or an interim sum has arrived late.
-func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
+func (r *room) handleTally(c *game.RoomContext, t crowd.Tally) {
 	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
 	switch {
 	case is(asking, r.questionRoundName()) && t.IsFinal:
@@ -226,7 +227,7 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	}
 }
 
-func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
+func (r *room) handleFinalAnswerCount(c *game.RoomContext, t crowd.Tally) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Keys = append(r.Keys, r.Key)
 	r.Answered = sumCounts(t.Slots[:MaxChoices])
@@ -261,7 +262,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 
 // countedIslands returns the clusters whose players were included in the last tally, or nil unless the show has islands.
 func (r room) countedIslands(c *game.RoomContext) []string {
-	if len(c.Islands().All()) < 2 {
+	if len(crowd.Islands(c)) < 2 {
 		return nil
 	}
 	return strings.Fields(r.Islands)
@@ -271,11 +272,11 @@ func (r room) countedIslands(c *game.RoomContext) []string {
 func (r *room) startRanking(c *game.RoomContext) {
 	c.Cancel("next")
 	r.enterPhase(c, ranking)
-	c.Query(scoresQuery, r.RankedSeq)
+	crowd.Query(c, scoresQuery, r.RankedSeq)
 }
 
 // handleScores announces the result, now that the leaderboard is known.
-func (r *room) handleScores(c *game.RoomContext, seq int, t game.QueryResult) {
+func (r *room) handleScores(c *game.RoomContext, seq int, t crowd.QueryResult) {
 	if r.Phase != ranking || seq != r.RankedSeq {
 		return
 	}
@@ -295,7 +296,7 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 	r.editNames(&b, r.HasLobby)
 	boards(c).Put("", b)
 	if r.Kind == Points {
-		c.Mirror(b)
+		crowd.Mirror(c, b)
 	}
 	r.Top = firstN(10, b.rankedEntries())
 }
@@ -313,8 +314,8 @@ func (r *room) announceResult(c *game.RoomContext) {
 	r.ShownKeys = slices.Clone(r.Keys)
 	r.Result.At = r.pushTimestamp(c)
 	if r.HasPages { // each member gets "me". Without pages, those who only watch would wait in vain
-		c.BroadcastCorked(resultPush, r.lastQuestionResult())
-		c.BroadcastCorked(stagePush, r.buildStage(c))
+		crowd.BroadcastCorked(c, resultPush, r.lastQuestionResult())
+		crowd.BroadcastCorked(c, stagePush, r.buildStage(c))
 	} else {
 		c.Broadcast(resultPush, r.lastQuestionResult())
 	}
@@ -352,8 +353,8 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 		return
 	}
 
-	if islands := c.Islands().All(); islands != nil { // this cluster's own branches stay excluded for one question only
-		c.Islands().SetCounted(islands[0].Name, true)
+	if islands := crowd.Islands(c); islands != nil { // this cluster's own branches stay excluded for one question only
+		crowd.SetCounted(c, islands[0].Name, true)
 	}
 
 	mayBeIn := r.Q == 0 || r.Result.Alive > 0 || r.Result.Uncounted > 0 || r.Kind == Points
@@ -404,12 +405,12 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
 		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
 		Recounts: r.Recounts,
-		Seq:      r.Seq, Closings: r.Closings, ClockOffset: c.Islands().ClockOffset(),
+		Seq:      r.Seq, Closings: r.Closings, ClockOffset: crowd.ClockOffset(c),
 	}
 	s.hideReading()
 
 	hidesRanks := r.HidesLeaderboard && r.Phase < paying
-	if b := game.Mirrored[board](c); b.Run == r.Run && b.Run != 0 && !hidesRanks {
+	if b := crowd.Mirrored[board](c); b.Run == r.Run && b.Run != 0 && !hidesRanks {
 		s.Board = &b
 	}
 	if r.Kind == Points || r.HasExport {
@@ -422,9 +423,9 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 }
 
 // openQuestion returns the round of the open question. Its field Left is the time left for a player whose video is not delayed.
-func (r room) openQuestion(c *game.RoomContext) (round game.RoundStatus) {
+func (r room) openQuestion(c *game.RoomContext) (round crowd.RoundStatus) {
 	if r.Phase == asking {
-		round = c.Round(r.questionRoundName()).Status()
+		round = crowd.RoundOf(c, r.questionRoundName()).Status()
 	}
 	if round.IsOpen {
 		round.Left -= r.extraTime()

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -85,7 +85,7 @@ func TestPointsRanksAndExport(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.answer("dan", 1, 1)
 	h.answer("cat", 1, 0)
-	h.Advance(5*time.Second + game.NetworkAllowance)
+	h.Advance(5*time.Second + crowd.NetworkAllowance)
 	h.me("ann", `"points":1000,"gained":1000`, `"rank":1,"ranked":4`)
 	h.me("dan", `"points":750`, `"rank":2`)
 	h.me("cat", `"role":"playing"`, `"points":0`, `"rank":4`)
@@ -138,7 +138,7 @@ func TestExport_ManyPages(t *testing.T) {
 	h.start()
 	h.does("abort", "{}")
 	h.Advance(time.Second)
-	all := cursor{Cursor: game.Cursor{Width: 1 << 50}, Version: h.does("questions", "{}").Text("version")}
+	all := cursor{Cursor: crowd.Cursor{Width: 1 << 50}, Version: h.does("questions", "{}").Text("version")}
 	if !h.host.OK(friday, "export", all).Has("next") {
 		t.Error("all rows fit into one page, so the test proves nothing")
 	}
@@ -208,7 +208,7 @@ func TestHost_LeadsShow(t *testing.T) {
 	h.has(h.last("bob", "question"), `"q":3`)
 	h.answer("ann", 3, 0)
 	h.does("skip", `{"q":3}`)
-	h.Advance(game.NetworkAllowance)
+	h.Advance(crowd.NetworkAllowance)
 	h.refused(protocol.CodeTooLate, "bob", 3, 2)
 	h.host.Refused(protocol.CodeTooLate, friday, "correct", gametest.JSON(`{"q":1,"answers":[1]}`))
 	h.does("next", "{}")
@@ -270,7 +270,7 @@ func TestVideoDelay(t *testing.T) {
 	h.Advance(20 * time.Second)
 	h.Player("far").OK(friday, "answer", choice{Q: 1, Choice: 1, Delay: 20 * time.Second})
 	h.Player("liar").OK(friday, "answer", choice{Q: 1, Choice: 1, Delay: time.Hour})
-	h.Advance(8*time.Second + game.NetworkAllowance - time.Millisecond)
+	h.Advance(8*time.Second + crowd.NetworkAllowance - time.Millisecond)
 	h.sees("far") // the correct answer is still secret
 	h.Advance(time.Millisecond)
 

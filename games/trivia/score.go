@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 // answer is all that a player stores for a question.
@@ -131,7 +132,7 @@ func (s *standing) hasMissedPlayer(c *game.PlayerContext, q int) bool {
 
 // countedTime returns the time that counts for an answer. It is final once it is known how long outages have extended the question.
 func (s *standing) countedTime(q int, a answer) time.Duration {
-	return min(game.CountedTime(a.took, a.arrival, seconds(s.Delay)+s.Stoppages.ofQuestion(q)), s.Spans.ofQuestion(q))
+	return min(crowd.CountedTime(a.took, a.arrival, seconds(s.Delay)+s.Stoppages.ofQuestion(q)), s.Spans.ofQuestion(q))
 }
 
 // roleAt returns the player's role, given the current score.
@@ -143,8 +144,8 @@ func (p *contestant) roleAt(sc score) role {
 }
 
 // addScore adds the score of a player who is not eliminated to the query for the leaderboard.
-func (p contestant) addScore(c *game.PlayerContext, _ int, sum game.Accumulator) {
-	s := game.ReadStanding[standing](c)
+func (p contestant) addScore(c *game.PlayerContext, _ int, sum crowd.Accumulator) {
+	s := crowd.ReadStanding[standing](c)
 	if sc := p.scoreBy(c, s, s.Keys); p.isAdmitted(s) && p.roleAt(sc) == playing {
 		sum.AddScore(sc.points, p.Nick)
 	}

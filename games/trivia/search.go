@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -48,7 +49,7 @@ func (r *room) listBannedPlayers(c *game.RoomContext, _ game.None) (searchResult
 }
 
 func (r *room) startSearch(c *game.RoomContext, wanted search) (none searchResult, _ error) {
-	for _, island := range c.Islands().All() {
+	for _, island := range crowd.Islands(c) {
 		if island.IsCounted && !island.IsConnected(c.Now()) { // the query would time out, and the show would exclude that cluster
 			return none, game.Refuse(protocol.CodeConflict, "island %s is not connected: search when it is back", island.Name)
 		}
@@ -56,9 +57,9 @@ func (r *room) startSearch(c *game.RoomContext, wanted search) (none searchResul
 
 	wanted.Caller = c.Defer()
 	if r.Phase == over { // only a scan reaches the parts that have settled
-		c.Scan(searchQuery, wanted, game.Cursor{Width: math.MaxUint64})
+		crowd.Scan(c, searchQuery, wanted, crowd.Cursor{Width: math.MaxUint64})
 	} else {
-		c.Query(searchQuery, wanted)
+		crowd.Query(c, searchQuery, wanted)
 	}
 	return none, nil
 }
@@ -71,14 +72,14 @@ func (s search) matches(player, nick string) bool {
 }
 
 // addMatch also finds players who are eliminated, or who have left after the start.
-func (p contestant) addMatch(c *game.PlayerContext, wanted search, sum game.Accumulator) {
-	s := game.ReadStanding[standing](c)
+func (p contestant) addMatch(c *game.PlayerContext, wanted search, sum crowd.Accumulator) {
+	s := crowd.ReadStanding[standing](c)
 	if p.isInRun(s) && s.Banned.contains(c.Player()) == wanted.WantsBanned && wanted.matches(c.Player(), p.Nick) {
 		sum.AddScore(p.scoreBy(c, s, s.Keys).points, p.Nick)
 	}
 }
 
-func (r *room) replyWithMatches(c *game.RoomContext, asked search, found game.QueryResult) {
+func (r *room) replyWithMatches(c *game.RoomContext, asked search, found crowd.QueryResult) {
 	b := board{Best: found.Best}
 	r.editNames(&b, r.HasLobby)
 	out := searchResult{Total: found.Ranking.Len(), IsIncomplete: found.Uncounted.Players > 0 || found.Uncounted.HasPartialCluster()}

@@ -1,6 +1,9 @@
 package trivia
 
-import "gamed/game"
+import (
+	"gamed/game"
+	"gamed/game/crowd"
+)
 
 // This file has what a player is told about their own part.
 
@@ -36,7 +39,7 @@ type verdict struct {
 }
 
 func (p contestant) readOwnStatus(c *game.PlayerContext, _ game.None) (self, error) {
-	return p.describe(c, game.ReadStanding[standing](c)), nil
+	return p.describe(c, crowd.ReadStanding[standing](c)), nil
 }
 
 func (p *contestant) describe(c *game.PlayerContext, s *standing) self {
@@ -67,7 +70,7 @@ func (p *contestant) describe(c *game.PlayerContext, s *standing) self {
 }
 
 func (p contestant) sharedLeaderboard(c *game.PlayerContext) board {
-	if b := game.ReadStanding[standing](c).Board; b != nil && b.Run == p.Run && c.IsMember() {
+	if b := crowd.ReadStanding[standing](c).Board; b != nil && b.Run == p.Run && c.IsMember() {
 		return *b
 	}
 	return board{}

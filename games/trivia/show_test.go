@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -138,7 +138,7 @@ func TestOpenAndStart_RejectedInWrongPhase(t *testing.T) {
 
 	h.Advance(seconds(one.Questions[0].Seconds))
 	running()
-	h.Advance(game.NetworkAllowance)
+	h.Advance(crowd.NetworkAllowance)
 	h.host.Refused(protocol.CodeConflict, friday, "start", nil) // the show is over
 	h.host.OK(friday, "open", three.Payload())
 	h.start()

@@ -5,6 +5,7 @@ import (
 	"regexp"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -45,7 +46,7 @@ func (r *room) setStyle(c *game.RoomContext, in Style) (none game.None, _ error)
 	affectsParts := in.HidesLeaderboard != r.HidesLeaderboard
 	r.Style = in
 	if affectsParts {
-		c.PublishStanding()
+		crowd.PublishStanding(c)
 	}
 	r.broadcastStage(c)
 	return none, nil

@@ -3,7 +3,7 @@
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
 // questions, publishes its standing to the parts, and collects the tallies. So a million answers are a million small messages on all nodes.
-// The server closes a question, by a clock that stops during server faults (game.Round.Open). A part stores only its choices and times.
+// The server closes a question, by a clock that stops during server faults (crowd.Round.Open). A part stores only its choices and times.
 // Points and lives are derived from those and the standing (score.go), and the room reads ranks, names and the export with queries.
 package trivia
 
@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/protocol"
 )
 
@@ -87,39 +88,39 @@ func New(opt Options) game.Game {
 		onHost("lock", (*room).lockShow),
 		onHost("style", (*room).setStyle),
 		onHost("search", (*room).searchPlayers),
-		game.OnQueryResult(searchQuery, (*room).replyWithMatches),
+		crowd.OnQueryResult(searchQuery, (*room).replyWithMatches),
 		onHost("finish", (*room).finishEarly),
 		onHost("approve", (*room).approveWinners),
 		onHost("abort", (*room).abortShow),
 		onHost("give_up", (*room).excludeIsland),
 		game.Read("status", room.readHostStatus, game.Role("host")),
 		onHost("export", (*room).requestExportPage),
-		game.OnQueryResult(rowsQuery, (*room).replyWithExportPage),
-		game.OnQueryResult(scoresQuery, (*room).handleScores),
-		game.OnQueryResult(namesQuery, (*room).handleNames),
-		game.OnQueryResult(progressQuery, (*room).handleProgress),
+		crowd.OnQueryResult(rowsQuery, (*room).replyWithExportPage),
+		crowd.OnQueryResult(scoresQuery, (*room).handleScores),
+		crowd.OnQueryResult(namesQuery, (*room).handleNames),
+		crowd.OnQueryResult(progressQuery, (*room).handleProgress),
 		game.Read("stage", room.readStage, game.Anyone),
 		game.OnDeliver(forgetMessage, (*room).forgetSender),
 		game.OnDeliver(withheldMessage, (*room).handleWithheldShare),
 		game.OnJoin((*room).handleJoin),
 		game.OnLeave((*room).updateExpiry),
 		game.View(room.buildJoinView),
-		game.Standing(room.buildStanding),
+		crowd.Standing(room.buildStanding),
 		game.OnReplay(questionPush, room.refreshReplayedQuestion),
 		game.OnReplay(stagePush, room.refreshReplayedStage),
 		game.OnTimer("next", (*room).askNextOrCountFinalists),
 		game.OnTimer("poll", (*room).pollTally),
 		game.OnTimer("overdue", (*room).pauseIfOverdue),
 		game.OnTimer("names", (*room).pollNames),
-		game.OnPartialTally(tallyTimeout, (*room).handleTally),
-		game.OnStoppage((*room).handleStoppage),
+		crowd.OnPartialTally(tallyTimeout, (*room).handleTally),
+		crowd.OnStoppage((*room).handleStoppage),
 		game.Waits(room.describeWait),
 		game.Upgrade(1, (*room).upgradeFromV1),
-		game.Prize(room.largestPrize),
-		game.LastPayout(room.lastPayout),
+		crowd.Prize(room.largestPrize),
+		crowd.LastPayout(room.lastPayout),
 	)
 
-	return game.Branched(game.Game{
+	return crowd.Branched(game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },
 		Page:     pages,
@@ -148,13 +149,13 @@ func New(opt Options) game.Game {
 			}),
 			game.OnClose((*contestant).withdrawNameIfErased),
 			game.OnLeave((*contestant).handleLeave),
-			game.OnStanding(func(p *contestant, c *game.PlayerContext, s *standing) { p.applyStanding(c, s, opt.Prizes) }),
-			game.DerivedPushes(contestant.pushNews),
-			game.OnQuery(scoresQuery, contestant.addScore),
-			game.OnQuery(namesQuery, contestant.addName),
-			game.OnQuery(progressQuery, contestant.addProgress),
-			game.OnQuery(rowsQuery, contestant.addRow),
-			game.OnQuery(searchQuery, contestant.addMatch),
+			crowd.OnStanding(func(p *contestant, c *game.PlayerContext, s *standing) { p.applyStanding(c, s, opt.Prizes) }),
+			crowd.DerivedPushes(contestant.pushNews),
+			crowd.OnQuery(scoresQuery, contestant.addScore),
+			crowd.OnQuery(namesQuery, contestant.addName),
+			crowd.OnQuery(progressQuery, contestant.addProgress),
+			crowd.OnQuery(rowsQuery, contestant.addRow),
+			crowd.OnQuery(searchQuery, contestant.addMatch),
 			game.InPlay(func(p contestant) bool { return !p.IsJudged }), // eliminated players too: the clock waits for all members
 			game.OnDelivered(creditMessage, (*contestant).onPrizeCredited),
 			game.OnDelivered(withheldMessage, (*contestant).onWithholdingReported),
@@ -233,10 +234,10 @@ type gaps []gap
 // the later questions, up to the next gap.
 type gap struct {
 	Q         int
-	Uncounted game.Uncounted
+	Uncounted crowd.Uncounted
 }
 
-func (list gaps) ofQuestion(q int) (u game.Uncounted) {
+func (list gaps) ofQuestion(q int) (u crowd.Uncounted) {
 	for _, g := range list {
 		if g.Q == q {
 			return g.Uncounted
@@ -262,7 +263,7 @@ func (b banList) without(player string) banList {
 
 func (b banList) names() []string { return strings.Fields(string(b)) }
 
-// roundName returns the name of a game.Round. A run, one show from opening to payout, has these rounds:
+// roundName returns the name of a crowd.Round. A run, one show from opening to payout, has these rounds:
 //   - One for each question. It has a counter (slot) for each choice.
 //   - "win" has the scores of the finalists. Without points all scores are 0. Recounts are "win1", "win2" and so on.
 //   - "owed" counts the finalists whose prize is not settled.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 )
 
 // This file has what clients see of the room. The At fields hold the server's time, in Unix milliseconds, at which a client shows a push if
@@ -110,7 +111,7 @@ func (r room) refreshReplayedQuestion(c *game.RoomContext, old asked, isNewest b
 }
 
 func (r room) refreshReplayedStage(c *game.RoomContext, old stage, _ bool) stage {
-	old.Lag = c.Islands().Lag()
+	old.Lag = crowd.Lag(c)
 	if old.Question != nil {
 		old.Question = new(r.refreshReplayedQuestion(c, *old.Question, false))
 	}
@@ -142,12 +143,12 @@ func rightChoicesOfKey(key byte) (right []int) {
 }
 
 // hides reports whether a line belongs to a player who was removed or erased after the scores were collected.
-func (b board) hides(s game.Scored) bool {
+func (b board) hides(s crowd.Scored) bool {
 	return s.Player == withdrawnName || b.Banned.contains(s.Player)
 }
 
 func (b board) indexOf(player string) int {
-	return slices.IndexFunc(b.Best, func(s game.Scored) bool { return s.Player == player })
+	return slices.IndexFunc(b.Best, func(s crowd.Scored) bool { return s.Player == player })
 }
 
 // isTruncated reports whether more players have a score than Best lists.
@@ -191,7 +192,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 	s := stage{
 		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: r.countPlayers(c), Answered: r.Answered, Prize: r.Prize,
-		Delay: seconds(r.Delay), Lag: c.Islands().Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
+		Delay: seconds(r.Delay), Lag: crowd.Lag(c), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
 		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, PIN: r.PIN, IsFlat: r.hasFlatPoints(), Preload: r.preloadAddress(c),
 		Style: r.Style,

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/games"
 	"gamed/games/bank"
 	"gamed/internal/cli/catalog"
@@ -137,13 +138,13 @@ func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 	teams := game.Game{Name: "teams",
 		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(game.Read("shared", func(_ game.None, c *game.PlayerContext, _ game.None) (team, error) {
-			return *game.ReadStanding[team](c), nil
+			return *crowd.ReadStanding[team](c), nil
 		})),
 		Room: game.RoomOf(
-			game.Standing(func(game.None, *game.RoomContext) team { return team{"red"} }),
+			crowd.Standing(func(game.None, *game.RoomContext) team { return team{"red"} }),
 			game.OnJoin(func(_ *game.None, c *game.RoomContext, in team) error { c.SetGroup(c.Player(), in.Team); return nil }),
 			game.On("go", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
-				c.PublishStanding()
+				crowd.PublishStanding(c)
 				c.Broadcast("first", nil)
 				c.Broadcast("red", nil, game.To("red"), game.Latest("k"))
 				c.Broadcast("mates", nil, game.To("red"), game.Except("ann"))

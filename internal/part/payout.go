@@ -1,6 +1,6 @@
 package part
 
-// Payout is a room's decision to pay a prize; see game.Payout. Its keys are stored, and sent between clusters.
+// Payout is a room's decision to pay a prize; see crowd.Payout. Its keys are stored, and sent between clusters.
 type Payout struct {
 	Number int64
 	Total  int64

@@ -62,7 +62,7 @@ func (g *Game) validateTopic(id string) error {
 		return errors.New("OnView, OnStanding and OnQuery need a room part, but the game has no rooms: set Game.Room, or remove them")
 	case player.NeedsStanding && !room.HasStanding && !room.OpensRooms:
 		return errors.New("OnStanding and DerivedPushes need a room part that publishes state to its player parts: " +
-			"add game.Standing to its RoomOf")
+			"add crowd.Standing to its RoomOf")
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func (ps *partServices) IsSpectator(topic string) bool { return ps.player.sessio
 func (ps *partServices) MayCatchUp(topic string) bool {
 	pt := ps.player.findPart(topic)
 	if !pt.HasStanding {
-		panic("game: CatchUp needs game.Standing in the room part")
+		panic("game: CatchUp needs crowd.Standing in the room part")
 	}
 
 	now := ps.player.deps.Clock.Of(ps.now).UnixNano()

@@ -11,7 +11,7 @@ import (
 
 // publicPackages are the packages that users import or run. Each is a promise of compatibility.
 var publicPackages = []string{
-	".", "show", "game", "game/gametest",
+	".", "show", "game", "game/crowd", "game/monitor", "game/gametest",
 	"games", "games/bank", "games/cards", "games/chat", "games/duel", "games/echo", "games/odds", "games/quizzes", "games/trivia",
 	"client", "sdk/js", "protocol", "protocol/payload",
 	"loadtest", "loadtest/loadcmd", "cmd/gamed", "loadtest/cmd/gamed-load",

@@ -68,7 +68,7 @@ type sourcePackage struct {
 	files map[string]*ast.File // by base name
 }
 
-// loadServer returns the packages of a tree that are part of the stock binary.
+// loadServer returns the packages of a tree that are part of the stock binary, or of the game API.
 func loadServer(t *testing.T, dir string) (packages []*sourcePackage) {
 	t.Helper()
 	exportFiles := map[string]string{}
@@ -77,7 +77,8 @@ func loadServer(t *testing.T, dir string) (packages []*sourcePackage) {
 		return os.Open(exportFiles[path])
 	})}
 
-	list := run(t, dir, "go", "list", "-buildvcs=false", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module", "./cmd/gamed")
+	list := run(t, dir, "go", "list", "-buildvcs=false", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module",
+		"./cmd/gamed", "./game/...")
 	for decoder := json.NewDecoder(strings.NewReader(list)); decoder.More(); {
 		var listed struct {
 			ImportPath, Dir, Export string

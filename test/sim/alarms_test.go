@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -159,20 +160,20 @@ func TestSimAlarms_RunBeforeTheNextMessage(t *testing.T) {
 func TestSimAlarms_LeaverKeepsTheStanding(t *testing.T) {
 	type prize struct{ Coins int }
 	room := game.RoomOf(
-		game.Standing(func(s prize, _ *game.RoomContext) prize { return s }),
+		crowd.Standing(func(s prize, _ *game.RoomContext) prize { return s }),
 		game.On("end", func(s *prize, c *game.RoomContext, _ game.None) (game.None, error) {
 			s.Coins = 7
-			c.PublishStanding()
+			crowd.PublishStanding(c)
 			c.ExpireAfter(24 * time.Hour)
 			return game.None{}, nil
 		}))
 	player := game.PlayerOf(
-		game.OnStanding(func(*prize, *game.PlayerContext, *prize) {}),
+		crowd.OnStanding(func(*prize, *game.PlayerContext, *prize) {}),
 		game.On("wait", func(_ *prize, c *game.PlayerContext, _ game.None) (game.None, error) {
 			c.After("settle", 3*time.Hour)
 			return game.None{}, nil
 		}),
-		game.OnTimer("settle", func(s *prize, c *game.PlayerContext) { *s = *game.ReadStanding[prize](c) }),
+		game.OnTimer("settle", func(s *prize, c *game.PlayerContext) { *s = *crowd.ReadStanding[prize](c) }),
 		game.Read("read", func(s prize, _ *game.PlayerContext, _ game.None) (prize, error) { return s, nil }))
 
 	seeds(t, 1, 20, func(w *world) {
@@ -224,20 +225,20 @@ type headcount struct{ Players, Uncounted int }
 func registerGame() game.Game {
 	return game.Game{Name: "register", PlayerParts: game.OutliveRoom,
 		Room: game.RoomOf(
-			game.Standing(func(headcount, *game.RoomContext) game.None { return game.None{} }),
+			crowd.Standing(func(headcount, *game.RoomContext) game.None { return game.None{} }),
 			game.On("count", func(h *headcount, c *game.RoomContext, _ game.None) (headcount, error) {
 				h.Players++
-				c.PublishStanding()
-				c.Scan("present", c.Defer(), game.Cursor{Width: math.MaxUint64})
+				crowd.PublishStanding(c)
+				crowd.Scan(c, "present", c.Defer(), crowd.Cursor{Width: math.MaxUint64})
 				return headcount{}, nil
 			}, game.Anyone),
-			game.OnQueryResult("present", func(_ *headcount, c *game.RoomContext, caller game.Caller, sum game.QueryResult) {
+			crowd.OnQueryResult("present", func(_ *headcount, c *game.RoomContext, caller game.Caller, sum crowd.QueryResult) {
 				c.Reply(caller, headcount{Players: int(sum.Slots[0]), Uncounted: sum.Uncounted.Players}, nil)
 			})),
 		Player: game.PlayerOf(
 			game.OnLeave(func(_ *game.None, c *game.PlayerContext) { c.ExpireAfter(7 * 24 * time.Hour) }),
-			game.OnStanding(func(_ *game.None, c *game.PlayerContext, _ *game.None) { c.Settle() }),
-			game.OnQuery("present", func(_ game.None, _ *game.PlayerContext, _ game.Caller, sum game.Accumulator) { sum.Add(0, 1) }))}
+			crowd.OnStanding(func(_ *game.None, c *game.PlayerContext, _ *game.None) { crowd.Settle(c) }),
+			crowd.OnQuery("present", func(_ game.None, _ *game.PlayerContext, _ game.Caller, sum crowd.Accumulator) { sum.Add(0, 1) }))}
 }
 
 func TestSimSettledParts_LeaveMemoryAndAreScanned(t *testing.T) {

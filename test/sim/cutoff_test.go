@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -40,13 +41,13 @@ func onBidder(event string, handle func(*game.PlayerContext) bool) game.Handler[
 var auctionGame = game.Game{
 	Name: "auction",
 	Room: game.RoomOf(
-		onAuction("open", func(_ *auction, c *game.RoomContext) { c.Round("r").Open(time.Second) }),
+		onAuction("open", func(_ *auction, c *game.RoomContext) { crowd.RoundOf(c, "r").Open(time.Second) }),
 		onAuction("turn", func(_ *auction, c *game.RoomContext) { c.AfterPlay("turn", time.Second) }),
 		onAuction("move", func(a *auction, c *game.RoomContext) { a.Events = append(a.Events, c.Player()) }),
 		onAuction("await", func(a *auction, c *game.RoomContext) { a.Waiting = append(a.Waiting, c.Defer()) }),
 		onAuction("events", func(*auction, *game.RoomContext) {}),
 		game.OnTimer("turn", func(a *auction, _ *game.RoomContext) { a.Events = append(a.Events, "timer") }),
-		game.OnTally(func(a *auction, c *game.RoomContext, t game.Tally) {
+		crowd.OnTally(func(a *auction, c *game.RoomContext, t crowd.Tally) {
 			a.Events = append(a.Events, fmt.Sprint("sum ", t.Slots[0]))
 			for _, caller := range a.Waiting {
 				c.Reply(caller, game.None{}, nil)
@@ -55,7 +56,7 @@ var auctionGame = game.Game{
 	PlayerParts: game.OutliveRoom,
 	Player: game.PlayerOf(
 		game.InPlay(func(int) bool { return true }),
-		onBidder("bid", func(c *game.PlayerContext) bool { return c.Round("r").Add(0, 1) }),
+		onBidder("bid", func(c *game.PlayerContext) bool { return crowd.Add(c, "r", 0, 1) }),
 		onBidder("defer", func(c *game.PlayerContext) bool {
 			c.Defer()
 			return true

@@ -10,6 +10,7 @@ import (
 
 	gameclient "gamed/client"
 	"gamed/game"
+	"gamed/game/crowd"
 	"gamed/internal/base/timing"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/loadtest/check"
@@ -388,7 +389,7 @@ func (c *contestant) liarRecord() *check.CheaterRecord {
 // unnoticedDelay returns how much time may count against an answer because the delay is too short to be noticed. After a retry, the trip
 // to the failed node and the time there may count too.
 func (c *contestant) unnoticedDelay() time.Duration {
-	delay := max(2*c.latency+stoppage.FineInterval+stoppage.Tolerance-game.NetworkAllowance, 0)
+	delay := max(2*c.latency+stoppage.FineInterval+stoppage.Tolerance-crowd.NetworkAllowance, 0)
 	if c.retries > 0 {
 		delay += time.Second + 2*c.latency + c.show.probeTime()
 	}

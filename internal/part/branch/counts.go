@@ -154,7 +154,7 @@ func (r *Room) Collected(c *part.Context, request part.TallyRequest, t part.Tall
 // handleOwnSum handles the tally of this branch's players.
 func (r *Room) handleOwnSum(c *part.Context, n *pendingSum, t part.Tally, missing part.Uncounted) {
 	switch key := n.Request.pendingSumKey(); {
-	case n.IsStale: // the sum is for an earlier request, and may lack what the parts did after the last game.Standing
+	case n.IsStale: // the sum is for an earlier request, and may lack what the parts did after the last crowd.Standing
 		c.Entries.Delete(pendingSumsTable, key)
 		r.beginTallySum(c, n.Request)
 	case n.Request.ID == 0: // nobody asked for this sum: it only kept the round alive, see keepAliveInterval

@@ -140,9 +140,9 @@ func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 
 // applyEntryFromParent applies a log entry on a follower.
 //
-// Whenever the lead publishes a game.Standing, the follower sets the game's clock to the lead's time of that publication. In a cluster that
-// gets a question 5 s late, the game's clock is then 5 s behind the lead's. So a player who joins there gets the same time for the question
-// as the others in that cluster, and no two clocks need to agree.
+// Whenever the lead publishes a crowd.Standing, the follower sets the game's clock to the lead's time of that publication. In a cluster
+// that gets a question 5 s late, the game's clock is then 5 s behind the lead's. So a player who joins there gets the same time for the
+// question as the others in that cluster, and no two clocks need to agree.
 func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 	if entry.IsSnapshot && !r.HasGap {
 		return nil

@@ -15,7 +15,7 @@ import (
 
 // logEntry carries the effects of one handler from the lead to all branches.
 type logEntry struct {
-	StandingAt int64  `msgpack:"notice_at"` // when the lead last published a game.Standing, on its clock, in Unix nanoseconds
+	StandingAt int64  `msgpack:"notice_at"` // when the lead last published a crowd.Standing, on its clock, in Unix nanoseconds
 	Members    int    // total across all branches
 	State      []byte `msgpack:",omitempty"` // the game's state; empty if unchanged
 	Steps      []step `msgpack:",omitempty"`
@@ -30,7 +30,7 @@ type logEntry struct {
 // step is one effect of a handler that ran in the lead. One of its fields is set.
 type step struct {
 	Push       *push        `msgpack:",omitempty"`
-	IsStanding bool         `msgpack:",omitempty"` // each branch computes and publishes its own game.Standing
+	IsStanding bool         `msgpack:",omitempty"` // each branch computes and publishes its own crowd.Standing
 	Share      []byte       `msgpack:",omitempty"` // the value of part.Context.Mirror
 	Count      *sumRequest  `msgpack:",omitempty"`
 	Call       *islandCall  `msgpack:"question,omitempty"`

@@ -61,7 +61,7 @@ type Room struct {
 type state struct {
 	Game         []byte        // the game's state; empty: it has none yet
 	StandingAt   int64         `msgpack:"notice_at"` // when the lead last published a standing, on its clock, in Unix nanoseconds
-	Lag          time.Duration // followers: their clock minus the lead's, when its last game.Standing arrived
+	Lag          time.Duration // followers: their clock minus the lead's, when its last crowd.Standing arrived
 	TotalMembers int           `msgpack:"audience"` // followers: the members of the whole room
 	SentMembers  int           `msgpack:"told"`     // the number of members that the last log entry or report had; -1: it may be lost
 

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
+	"gamed/game/monitor"
 	"gamed/internal/base/wait"
 )
 
@@ -109,22 +111,23 @@ func Games() []game.Game {
 		return slices.Collect(slices.Chunk(waiting, 1))
 	}
 	wish := game.OnQueue(func(Ledger, *game.PlayerContext, game.None) (game.None, error) { return game.None{}, nil })
-	tally := game.OnTally((*Ledger).onTally)
+	tally := crowd.OnTally((*Ledger).onTally)
 	player := game.PlayerOf(append(playerHandlers(), game.OnView(func(_ *Ledger, _ *game.PlayerContext, in View) View { return in }))...)
 
 	return []game.Game{
-		game.Branched(game.Game{Name: Named, HasTopic: game.AnyTopic, Player: player, PlayerParts: game.OutliveRoom,
-			Room: roomWith(tally, game.Prize(func(Ledger) int64 { return 0 }), game.LastPayout(func(Ledger) game.Payout { return game.Payout{} }))}),
+		crowd.Branched(game.Game{Name: Named, HasTopic: game.AnyTopic, Player: player, PlayerParts: game.OutliveRoom,
+			Room: roomWith(tally, crowd.Prize(func(Ledger) int64 { return 0 }),
+				crowd.LastPayout(func(Ledger) crowd.Payout { return crowd.Payout{} }))}),
 		{Name: Lobby, Player: game.PlayerOf(playerHandlers()...), PlayerParts: game.EndWithRoom,
 			Room: roomWith(tally, game.Lobby(open), game.PrivateRooms(open))},
 		{Name: Matched, Player: game.PlayerOf(append(playerHandlers(), wish)...), PlayerParts: game.EndWithRoom,
-			Room: roomWith(game.OnPartialTally(time.Hour, (*Ledger).onTally), game.Matchmaker[Ledger](eachParty, nil))},
+			Room: roomWith(crowd.OnPartialTally(time.Hour, (*Ledger).onTally), game.Matchmaker[Ledger](eachParty, nil))},
 		{Name: Profile, Player: game.PlayerOf(
 			game.OnOther(func(_ *profile, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
 				return in.Clone(), nil
 			}),
 			game.On("watch", (*profile).watch),
-			game.OnDown(func(p *profile, _ *game.PlayerContext, _ game.Down) { p.Monitors-- }),
+			monitor.OnDown(func(p *profile, _ *game.PlayerContext, _ monitor.Down) { p.Monitors-- }),
 			game.OnSession(func(p *profile, _ *game.PlayerContext, isOnline bool) { p.IsOnline = isOnline }))},
 	}
 }
@@ -137,7 +140,7 @@ type profile struct {
 // watch monitors players, unless many earlier monitors are still set.
 func (p *profile) watch(c *game.PlayerContext, in struct{ Players []string }) (game.None, error) {
 	for _, player := range in.Players[min(p.Monitors, len(in.Players)):] {
-		if _, err := c.Monitors().Watch(game.Address{Player: player}); err != nil {
+		if _, err := monitor.Watch(c, game.Address{Player: player}); err != nil {
 			return game.None{}, err
 		}
 		p.Monitors++
@@ -179,8 +182,8 @@ func commonHandlers[C game.AnyContext](base func(C) *game.Context) []game.Handle
 		game.OnDeliver("letter", func(l *Ledger, c C, in letter) error { return l.onLetter(base(c), in) }),
 		game.OnDelivered("letter", func(l *Ledger, c C, sent letter, refused error) { l.onLetterOutcome(base(c), sent, refused) }),
 		game.OnResult(errand, func(l *Ledger, _ C, in Note, _ bool, _ error) { l.arrive("Task", in) }),
-		game.OnDown(func(l *Ledger, _ C, down game.Down) { l.arrive("Watch", down.Monitor) }),
-		game.OnFound(func(l *Ledger, _ C, player string, _ bool, _ error) { l.arrive("Find", player) }),
+		monitor.OnDown(func(l *Ledger, _ C, down monitor.Down) { l.arrive("Watch", down.Monitor) }),
+		monitor.OnFound(func(l *Ledger, _ C, player string, _ bool, _ error) { l.arrive("Find", player) }),
 	}
 	for _, name := range []string{"After", "AfterPlay", "Cancel"} {
 		handlers = append(handlers, game.OnTimer(name, func(l *Ledger, _ C) { l.arrive(name) }))
@@ -224,18 +227,18 @@ func roomWith(more ...game.Handler[Ledger, *game.RoomContext]) func(string) game
 		game.OnJoin(admit),
 		game.OnSpectate(admit),
 		game.OnConnection(func(*Ledger, *game.RoomContext, bool) {}),
-		game.OnStoppage(func(*Ledger, *game.RoomContext, game.Stoppage) {}),
+		crowd.OnStoppage(func(*Ledger, *game.RoomContext, crowd.Stoppage) {}),
 		game.Waits(func(Ledger) (time.Time, string) { return time.Time{}, "" }),
 		game.View(func(l Ledger, _ *game.RoomContext) View {
 			return View{Calls: len(l.Executed), At: time.Now().UnixNano()}
 		}),
-		game.Standing(func(l Ledger, c *game.RoomContext) View {
-			return View{Calls: l.Standing, Mirrored: game.Mirrored[View](c).Calls}
+		crowd.Standing(func(l Ledger, c *game.RoomContext) View {
+			return View{Calls: l.Standing, Mirrored: crowd.Mirrored[View](c).Calls}
 		}),
 		game.OnReplay(NotePush, func(_ Ledger, _ *game.RoomContext, old Note, _ bool) Note { return old }),
 		game.OnTick((*Ledger).onTick),
-		game.OnQueryResult("count", (*Ledger).onCount),
-		game.OnQueryResult("rows", (*Ledger).onRows))
+		crowd.OnQueryResult("count", (*Ledger).onCount),
+		crowd.OnQueryResult("rows", (*Ledger).onRows))
 	handlers = slices.Clip(append(handlers, more...))
 
 	kinds := []func(string) game.Room{
@@ -255,25 +258,25 @@ func (l *Ledger) onTick(c *game.RoomContext) {
 	}
 }
 
-func (l *Ledger) onTally(c *game.RoomContext, t game.Tally) {
+func (l *Ledger) onTally(c *game.RoomContext, t crowd.Tally) {
 	if t.IsFinal {
 		l.arrive("Round", t.Round)
-		l.require(!c.Round(t.Round).Status().IsOpen, "round %s is open after its tally", t.Round)
+		l.require(!crowd.RoundOf(c, t.Round).Status().IsOpen, "round %s is open after its tally", t.Round)
 		l.Votes[t.Round] = t.Slots[0]
 	}
 }
 
-func (l *Ledger) onCount(_ *game.RoomContext, in census, result game.QueryResult) {
+func (l *Ledger) onCount(_ *game.RoomContext, in census, result crowd.QueryResult) {
 	l.arrive("Query", in.ID)
 	isExact := result.Slots[0] == int64(in.Players) && result.Ranking.Len() == in.Players
 	l.require(isExact, "Query %d counted %d players and ranked %d, want %d", in.ID, result.Slots[0], result.Ranking.Len(), in.Players)
 }
 
-func (l *Ledger) onRows(c *game.RoomContext, in census, page game.QueryResult) {
+func (l *Ledger) onRows(c *game.RoomContext, in census, page crowd.QueryResult) {
 	rows := slices.Concat(l.Scanned[key(in.ID)], page.Rows)
 	if page.Next != nil {
 		l.Scanned[key(in.ID)] = rows
-		c.Scan("rows", in, *page.Next)
+		crowd.Scan(c, "rows", in, *page.Next)
 		return
 	}
 
@@ -290,24 +293,24 @@ func playerHandlers() []game.Handler[Ledger, *game.PlayerContext] {
 	return append(commonHandlers(func(c *game.PlayerContext) *game.Context { return &c.Context }),
 		game.On(InPlayer.Event(), (*Ledger).runInPlayer),
 		game.Read("player_ledger", func(l Ledger, c *game.PlayerContext, _ game.None) (Ledger, error) {
-			l.Mirrored = game.ReadStanding[View](c).Mirrored
+			l.Mirrored = crowd.ReadStanding[View](c).Mirrored
 			return l, nil
 		}),
 		game.InPlay(func(l Ledger) bool { return len(l.Votes) > 0 }),
-		game.OnStanding(func(l *Ledger, c *game.PlayerContext, standing *View) {
+		crowd.OnStanding(func(l *Ledger, c *game.PlayerContext, standing *View) {
 			l.Standing = standing.Calls
 			if strings.HasPrefix(c.Player(), VisitorPrefix) { // no query counts a visitor
-				c.Settle()
+				crowd.Settle(c)
 			}
 		}),
-		game.DerivedPushes(func(_ Ledger, c *game.PlayerContext, _, now *View) { c.Push("standing", *now) }),
-		game.OnQuery("count", func(_ Ledger, c *game.PlayerContext, _ census, sum game.Accumulator) {
+		crowd.DerivedPushes(func(_ Ledger, c *game.PlayerContext, _, now *View) { c.Push("standing", *now) }),
+		crowd.OnQuery("count", func(_ Ledger, c *game.PlayerContext, _ census, sum crowd.Accumulator) {
 			if !strings.HasPrefix(c.Player(), VisitorPrefix) {
 				sum.Add(0, 1)
 				sum.AddScore(1, "")
 			}
 		}),
-		game.OnQuery("rows", func(_ Ledger, c *game.PlayerContext, _ census, sum game.Accumulator) {
+		crowd.OnQuery("rows", func(_ Ledger, c *game.PlayerContext, _ census, sum crowd.Accumulator) {
 			if !strings.HasPrefix(c.Player(), VisitorPrefix) {
 				sum.AddRow(c.Player())
 			}

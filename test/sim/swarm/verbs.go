@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/crowd"
+	"gamed/game/monitor"
 )
 
 // Place says which part runs a verb.
@@ -56,7 +58,7 @@ func (l *Ledger) runInRoom(c *game.RoomContext, in Call) (Receipt, error) {
 }
 
 func (l *Ledger) runInPlayer(c *game.PlayerContext, in Call) (Receipt, error) {
-	if in.Verb == "CatchUp" && c.CatchUp() {
+	if in.Verb == "CatchUp" && crowd.CatchUp(c) {
 		return Receipt{}, nil
 	}
 	return (&turn{Ledger: l, in: in, part: &c.Context, player: c, either: c}).run()
@@ -215,19 +217,18 @@ func (t *turn) startTasks() {
 
 // watch sets a monitor that must fire before the match ends, or one that it removes again.
 func (t *turn) watch() {
-	monitors := t.part.Monitors()
 	var id uint64
 	switch t.in.ID % 3 {
 	case 0:
-		id, t.err = monitors.Watch(game.Address{Player: t.in.Visitor})
+		id, t.err = monitor.Watch(t.part, game.Address{Player: t.in.Visitor})
 	case 1:
-		id, t.err = monitors.WatchNode("unknown")
+		id, t.err = monitor.WatchNode(t.part, "unknown")
 	default:
-		id, t.err = monitors.WatchWorker("n1", 99)
+		id, t.err = monitor.WatchWorker(t.part, "n1", 99)
 	}
 
 	if t.in.Count == 2 {
-		monitors.Unwatch(id)
+		monitor.Unwatch(t.part, id)
 		return
 	}
 	t.expect("Watch", id)
@@ -236,7 +237,7 @@ func (t *turn) watch() {
 func (t *turn) find() {
 	if player := t.in.Stranger.Player; !t.Pending[key("Find", player)] {
 		t.expect("Find", player)
-		t.part.Cluster().Find(player)
+		monitor.Find(t.part, player)
 	}
 }
 
@@ -244,14 +245,14 @@ func (t *turn) readContext() {
 	c := t.part
 	t.require(strings.HasSuffix(c.Topic(), ":"+c.ID()), "ID = %q in %s", c.ID(), c.Topic())
 	t.require(c.HasRole("host") && !c.IsGuest() && c.CheckPrize(0) == nil, "a caller is restricted, although there is no authentication")
-	t.require(c.Age() >= 0 && !c.Cluster().IsIsland(), "Age = %v, IsIsland = %v", c.Age(), c.Cluster().IsIsland())
+	t.require(c.Age() >= 0 && !crowd.IsIsland(c), "Age = %v, IsIsland = %v", c.Age(), crowd.IsIsland(c))
 	if t.player != nil {
 		t.require(t.player.Claim("name") == "", "a player has a claim, although there are no tokens")
 	} else {
-		t.require(t.room.Displaced().Returning >= 0, "Displaced = %+v", t.room.Displaced())
+		t.require(crowd.CountDisplaced(t.room).Returning >= 0, "Displaced = %+v", crowd.CountDisplaced(t.room))
 	}
 	c.Audit("call %d", t.in.ID)
-	c.Log().Debug("called", "at", c.Now(), "node", c.Cluster().Locate(t.in.Other))
+	c.Log().Debug("called", "at", c.Now(), "node", monitor.Locate(c, t.in.Other))
 }
 
 func (t *turn) broadcast(receivers []string, options ...game.Option) {
@@ -264,7 +265,7 @@ func (t *turn) broadcast(receivers []string, options ...game.Option) {
 func (t *turn) broadcastCorked() {
 	t.receivers = t.in.Players
 	for note := range t.notes {
-		t.room.BroadcastCorked(NotePush, note)
+		crowd.BroadcastCorked(t.room, NotePush, note)
 	}
 }
 
@@ -290,7 +291,7 @@ func (t *turn) sendToGroup() {
 }
 
 func (t *turn) sendToEach() {
-	for member := range t.room.BranchMembers() {
+	for member := range crowd.BranchMembers(t.room) {
 		t.receivers = append(t.receivers, member)
 		for note := range t.notes {
 			t.room.Send(member, NotePush, note)
@@ -300,7 +301,7 @@ func (t *turn) sendToEach() {
 
 // removeVisitor leaves a visitor in another branch alone, because Remove would fail the handler.
 func (t *turn) removeVisitor() {
-	if t.room.Islands().All() == nil || slices.Contains(slices.Collect(t.room.BranchMembers()), t.in.Visitor) {
+	if crowd.Islands(t.room) == nil || slices.Contains(slices.Collect(crowd.BranchMembers(t.room)), t.in.Visitor) {
 		t.room.Remove(t.in.Visitor)
 	}
 }
@@ -313,14 +314,14 @@ func (t *turn) startTicks() {
 
 func (t *turn) publishStanding() {
 	t.Standing = len(t.Executed)
-	t.room.PublishStanding()
+	crowd.PublishStanding(t.room)
 }
 
 func (t *turn) mirror() {
 	t.Mirrored = len(t.Executed)
-	t.room.Mirror(t.view(t.room))
+	crowd.Mirror(t.room, t.view(t.room))
 	t.publishStanding()
-	t.room.PublishStandingQuietly() // a part that misses the first must run its hooks for this one
+	crowd.PublishStandingQuietly(t.room) // a part that misses the first must run its hooks for this one
 }
 
 // openRound names the round after its call. A call that runs again must not reuse that name; Ledger.execute reports the repetition.
@@ -330,13 +331,13 @@ func (t *turn) openRound() {
 	}
 
 	t.expect("Round", t.in.ID)
-	unused := t.room.NewRound()
+	unused := crowd.NewRound(t.room)
 	t.require(!unused.Status().IsOpen, "NewRound returned the open round %s", unused.Name())
-	t.room.Round(fmt.Sprint(t.in.ID)).Open(t.soon())
+	crowd.RoundOf(t.room, fmt.Sprint(t.in.ID)).Open(t.soon())
 }
 
 func (t *turn) hurryRound() {
-	switch round := t.room.Round(t.in.Round); {
+	switch round := crowd.RoundOf(t.room, t.in.Round); {
 	case !round.Status().IsOpen:
 	case t.in.ID%3 == 0:
 		round.Peek()
@@ -348,20 +349,20 @@ func (t *turn) hurryRound() {
 }
 
 func (t *turn) vote() {
-	if round := t.player.Round(t.in.Round); t.in.Round != "" && round.Add(0, 1) {
+	if t.in.Round != "" && crowd.Add(t.player, t.in.Round, 0, 1) {
 		t.Votes[t.in.Round]++
-		round.SetScore(1, "")
+		crowd.SetScore(t.player, t.in.Round, 1, "")
 	}
 }
 
 func (t *turn) query() {
 	t.expect("Query", t.in.ID)
-	t.room.Query("count", census{ID: t.in.ID, Players: len(t.in.Players)})
+	crowd.Query(t.room, "count", census{ID: t.in.ID, Players: len(t.in.Players)})
 }
 
 func (t *turn) scan() {
 	t.expect("Scan", t.in.ID)
-	t.room.Scan("rows", census{ID: t.in.ID, Players: len(t.in.Players)}, game.Cursor{})
+	crowd.Scan(t.room, "rows", census{ID: t.in.ID, Players: len(t.in.Players)}, crowd.Cursor{})
 }
 
 // editTables keeps the same keys in a table and on a board, and their number in the ledger. All three are saved separately.
@@ -387,15 +388,14 @@ func (t *turn) editTables() {
 }
 
 func (t *turn) askIslands() {
-	islands := t.room.Islands()
-	t.require(islands.Lag() == 0, "Lag = %v outside a branch", islands.Lag())
-	t.require(islands.ClockOffset() == 0, "ClockOffset = %v on the hub", islands.ClockOffset())
-	t.require(islands.LastPayout() == game.Payout{}, "LastPayout = %v without a prize", islands.LastPayout())
-	for i, island := range islands.All() {
+	t.require(crowd.Lag(t.room) == 0, "Lag = %v outside a branch", crowd.Lag(t.room))
+	t.require(crowd.ClockOffset(t.room) == 0, "ClockOffset = %v on the hub", crowd.ClockOffset(t.room))
+	t.require(crowd.ReportedPayout(t.room) == crowd.Payout{}, "LastPayout = %v without a prize", crowd.ReportedPayout(t.room))
+	for i, island := range crowd.Islands(t.room) {
 		note := Note{ID: t.in.ID, Index: i}
 		t.expect("Ask", note)
-		islands.SetCounted(island.Name, true)
-		islands.Ask(island.Name, t.in.Other, "question", question{Note: note})
+		crowd.SetCounted(t.room, island.Name, true)
+		crowd.AskIsland(t.room, island.Name, t.in.Other, "question", question{Note: note})
 	}
 }
 
@@ -404,8 +404,8 @@ func (t *turn) readRoster() {
 	t.require(c.HasMember(t.in.Other.Player) && c.MemberCount() >= len(t.in.Players), "a member is missing at offset %d", c.Offset())
 	t.require(c.Claim("name") == "", "a member has a claim, although there are no tokens")
 	t.require(c.OwnGroup() == c.Group(c.Player()) && c.GroupLen(game.Spectators) <= 1, "the groups are wrong")
-	t.require(c.BranchGroupLen(game.Spectators) == c.GroupLen(game.Spectators), "BranchGroupLen differs from GroupLen")
-	t.require(slices.Equal(slices.Collect(c.BranchMembers()), slices.Collect(c.Members())), "BranchMembers differs from Members")
+	t.require(crowd.BranchGroupLen(c, game.Spectators) == c.GroupLen(game.Spectators), "BranchGroupLen differs from GroupLen")
+	t.require(slices.Equal(slices.Collect(crowd.BranchMembers(c)), slices.Collect(c.Members())), "BranchMembers differs from Members")
 	t.require(c.PlayTimeLeft("AfterPlay") == 0 || t.Pending[key("AfterPlay")], "a play timer is set that has fired")
 }
 
@@ -421,5 +421,5 @@ func (t *turn) readPlayer() {
 	t.require(c.HasSession() && !c.IsErased(), "the caller from %v, offline since %v, has no session", c.Network(), c.OfflineSince())
 	t.require(!c.IsBanned(), "the caller is banned")
 	t.require(c.IsMember() && !c.IsSpectator(), "the player has lost its seat")
-	t.require(game.ReadStanding[View](c).Calls >= t.Standing, "ReadStanding is older than the last OnStanding")
+	t.require(crowd.ReadStanding[View](c).Calls >= t.Standing, "ReadStanding is older than the last OnStanding")
 }

@@ -1,15 +1,17 @@
-package game
+package monitor
 
 import (
+	"gamed/game"
 	"gamed/internal/part"
+	"gamed/internal/part/typed"
 )
 
 // Down tells a part that something it monitored has ended. The monitor is removed at the same time.
 type Down struct {
-	Monitor uint64  // the value that Watch, WatchNode or WatchWorker returned
-	Of      Address // set by Watch
-	Node    string  // set by WatchNode and WatchWorker
-	Worker  int     // set by WatchWorker
+	Monitor uint64       // the value that Watch, WatchNode or WatchWorker returned
+	Of      game.Address // set by Watch
+	Node    string       // set by WatchNode and WatchWorker
+	Worker  int          // set by WatchWorker
 
 	// Reason is one of these:
 	//
@@ -24,39 +26,38 @@ type Down struct {
 }
 
 // OnDown runs once for each monitor.
-func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
-	return Handler[S, C]{handlerID{kind: "OnDown"}, func(l *handlers[S, C]) { l.onMonitorDown = f }}
+func OnDown[S any, C game.AnyContext](f func(*S, C, Down)) (h game.Handler[S, C]) {
+	typed.Declare(&h, onDown, func(l *typed.Hooks[S, C]) {
+		l.OnDown = func(s *S, c C, d part.Down) {
+			f(s, c, Down{Monitor: d.Ref, Of: game.Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
+		}
+	})
+	return h
 }
 
-// Monitors is a handle for a part's monitors, which report the end of a player, room, node or worker. The monitors survive crashes and
-// moves. The handle is valid only during the handler.
-type Monitors struct{ ctx *Context }
-
-// Monitors returns the handle for the part's monitors.
-func (c *Context) Monitors() Monitors { return Monitors{ctx: c} }
+var onDown = typed.HandlerID{Kind: "monitor.OnDown"}
 
 // Watch calls [OnDown] when a player's session ends, or a room has neither members nor state left. A move or a failover does not trigger
-// it. It returns the monitor's id, for [Monitors.Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors, and panics if the part has no
-// OnDown.
-func (m Monitors) Watch(a Address) (monitor uint64, err error) {
-	m.ctx.requireHandler("OnDown", "")
-	return m.ctx.raw.Monitor(part.Address(a))
+// it. It returns the monitor's id, for [Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors, and panics if the part has no OnDown.
+func Watch(c game.AnyContext, a game.Address) (monitor uint64, err error) {
+	typed.RequireHandler(c, onDown.Kind, "")
+	return typed.Raw(c).Monitor(part.Address(a))
 }
 
 // WatchNode is Watch for a node. The node is down when the cluster continues without it: it was killed, stopped responding or was drained.
 // A restarted node with the same name counts as a different node.
-func (m Monitors) WatchNode(name string) (monitor uint64, err error) {
-	m.ctx.requireHandler("OnDown", "")
-	return m.ctx.raw.MonitorNode(name)
+func WatchNode(c game.AnyContext, name string) (monitor uint64, err error) {
+	typed.RequireHandler(c, onDown.Kind, "")
+	return typed.Raw(c).MonitorNode(name)
 }
 
 // WatchWorker is Watch for one worker of a node, counted from 0. The worker is down when its node is, and when it has died outside a
 // handler. In the second case the node has restarted the worker with its players and rooms, which do not count as down. A worker that does
 // not exist is down at once.
-func (m Monitors) WatchWorker(node string, worker int) (monitor uint64, err error) {
-	m.ctx.requireHandler("OnDown", "")
-	return m.ctx.raw.MonitorWorker(node, worker)
+func WatchWorker(c game.AnyContext, node string, worker int) (monitor uint64, err error) {
+	typed.RequireHandler(c, onDown.Kind, "")
+	return typed.Raw(c).MonitorWorker(node, worker)
 }
 
 // Unwatch removes a monitor of this part. [OnDown] does not run for it any more.
-func (m Monitors) Unwatch(monitor uint64) { m.ctx.raw.Demonitor(monitor) }
+func Unwatch(c game.AnyContext, monitor uint64) { typed.Raw(c).Demonitor(monitor) }

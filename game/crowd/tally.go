@@ -1,30 +1,19 @@
-package game
+package crowd
 
 import (
 	"time"
 
+	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/part/branch"
+	"gamed/internal/part/typed"
 )
-
-// decodeShared decodes a value once for all parts of a node.
-func decodeShared[T any](s *part.SharedValue) *T {
-	if cached := s.Decoded.Load(); cached != nil {
-		if v, ok := (*cached).(*T); ok {
-			return v
-		}
-	}
-
-	v := new(mustDecoder[T]("the room's value")(s.Payload))
-	s.Decoded.Store(new(any(v)))
-	return v
-}
 
 // Tally is the exact sum of what player parts added to a round.
 type Tally struct {
 	Round     string    // the name of the round
-	Slots     [32]int64 // the sums of [PlayerRound.Add], by slot
-	Best      []Scored  // the highest 100 of [PlayerRound.SetScore], the highest first; equal scores by player
+	Slots     [32]int64 // the sums of [Add], by slot
+	Best      []Scored  // the highest 100 of [SetScore], the highest first; equal scores by player
 	Ranking   Ranking   // the distribution of all scores
 	Uncounted Uncounted // the members missing from the sum; see [OnPartialTally]
 	IsFinal   bool      // the round is closed; false after [Round.Peek]
@@ -33,14 +22,18 @@ type Tally struct {
 }
 
 func newTally(request part.TallyRequest, sum *part.Tally, missing part.Uncounted) Tally {
-	best := convertEach(sum.Best, func(s part.Scored) Scored { return Scored(s) })
+	var best []Scored
+	for _, scored := range sum.Best {
+		best = append(best, Scored(scored))
+	}
+
 	shards := missingShards{Partitions: missing.Partitions, Holes: missing.Holes}
 	uncounted := Uncounted{Players: missing.Players, Islands: missing.Islands, missingShards: shards}
 	return Tally{Round: request.Round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted,
 		IsFinal: request.IsFinal(), Stoppage: sum.Stoppage}
 }
 
-// Scored is a player's score in a [Round], as [PlayerRound.SetScore] has set it.
+// Scored is a player's score in a [Round], as [SetScore] has set it.
 type Scored struct {
 	Player string
 	Label  string // such as a nickname; at most 128 bytes
@@ -77,9 +70,9 @@ type missingShards struct {
 }
 
 // Includes reports whether the part's player is missing from the tally. Do not count that round against the player.
-func (u Uncounted) Includes(c *PlayerContext) bool {
+func (u Uncounted) Includes(c *game.PlayerContext) bool {
 	missing := part.Uncounted{Players: u.Players, Partitions: u.Partitions, Islands: u.Islands, Holes: u.Holes}
-	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
+	return typed.Raw(c).Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(typed.Raw(c), missing)
 }
 
 // HasPartialCluster reports whether only some of a cluster's members were counted. In a room that spans several clusters, a cluster that is
@@ -88,16 +81,18 @@ func (u Uncounted) HasPartialCluster() bool { return len(u.Partitions)+len(u.Hol
 
 // OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A tally waits until all members can be counted;
 // [OnPartialTally] limits that wait.
-func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
+func OnTally[S any](f func(*S, *game.RoomContext, Tally)) game.Handler[S, *game.RoomContext] {
 	return OnPartialTally(0, f)
 }
 
 // OnPartialTally is OnTally with a timeout for players whose replicas are all down. The timeout also limits how long the room's play clock
 // stays stopped for them. After the timeout, those players are reported in [Tally.Uncounted], even if they return before the [Round]
 // closes.
-func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{handlerID{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
-		l.onTally = f
-		l.tallyTimeout = wait
-	}}
+func OnPartialTally[S any](wait time.Duration, f func(*S, *game.RoomContext, Tally)) game.Handler[S, *game.RoomContext] {
+	return newHook("OnTally", "", func(l *typed.Hooks[S, *game.RoomContext]) {
+		l.OnTally = func(s *S, c *game.RoomContext, request part.TallyRequest, sum *part.Tally, missing part.Uncounted) {
+			f(s, c, newTally(request, sum, missing))
+		}
+		l.TallyTimeout = wait
+	})
 }
