@@ -129,7 +129,7 @@ func TestBranched_CountsSeatsInEachBranch(t *testing.T) {
 }
 
 func TestBranched_StopsPeekingAtClosedRound(t *testing.T) {
-	w := gametest.New(t, loggedGame(roomContextCases()["Round.Peek"].use, nil, t.Log))
+	w := gametest.New(t, loggedGame(roomContextCases()["RoundOf.Peek"].use, nil, t.Log))
 	w.Player("host").OK("x:a..1", "prepare", nil)
 	w.Player("host").OK("x:a..1", "room", nil)
 	w.Advance(5 * time.Minute)

@@ -132,10 +132,9 @@ func roomHookCases(ran func()) map[string]hookCase {
 		"OnTick": {
 			room: roomHooks{act("room", func(c ctx) { c.SetTickInterval(time.Second) }), game.OnTick(func(*counter, ctx) { ran() })},
 		},
-		"OnTally":        {room: roomHooks{openRound, crowd.OnTally(tally)}},
-		"OnPartialTally": {room: roomHooks{openRound, crowd.OnPartialTally(time.Second, tally)}},
-		"Waits":          {room: roomHooks{change, game.Waits(func(counter) (time.Time, string) { return time.Time{}, after(ran, "") })}},
-		"Standing":       {room: roomHooks{crowd.Standing(view)}},
+		"OnTally":  {room: roomHooks{openRound, crowd.OnTally(tally)}},
+		"Waits":    {room: roomHooks{change, game.Waits(func(counter) (time.Time, string) { return time.Time{}, after(ran, "") })}},
+		"Standing": {room: roomHooks{crowd.Standing(view)}},
 		"OnQueryResult": {
 			room: roomHooks{startQuery, crowd.OnQueryResult(news, func(*counter, ctx, counter, crowd.QueryResult) { ran() })},
 		},
@@ -194,7 +193,7 @@ func roomHookCases(ran func()) map[string]hookCase {
 func playerHookCases(ran func()) map[string]hookCase {
 	type ctx = *game.PlayerContext
 	notify := roomHooks{
-		act("room", crowd.PublishStanding),
+		act("room", func(c *game.RoomContext) { crowd.PublishStanding(c) }),
 		crowd.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
 	}
 	change := act("player", func(c ctx) { c.ExpireAfter(time.Hour) })
@@ -319,30 +318,43 @@ func TestHooks_RunPlainAndBranched(t *testing.T) {
 // apiDirs has the directories of the packages that declare hooks.
 var apiDirs = []string{".", "crowd", "monitor"}
 
-// declaredHooks returns the result types of the packages' exported functions that return a Handler, by the function's name.
+// exportedFunctions returns the signatures of the packages' exported functions, by name. Methods are left out.
+func exportedFunctions(t *testing.T, dirs ...string) map[string]*ast.FuncType {
+	t.Helper()
+	functions := map[string]*ast.FuncType{}
+	for _, dir := range dirs {
+		paths, _ := filepath.Glob(filepath.Join(dir, "*.go")) // the pattern is valid
+		for _, path := range paths {
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			for _, decl := range file.Decls {
+				if f, ok := decl.(*ast.FuncDecl); ok && f.Name.IsExported() && f.Recv == nil {
+					functions[f.Name.Name] = f.Type
+				}
+			}
+		}
+	}
+	return functions
+}
+
+// firstType returns the type of the first parameter or result, without the qualifier "game.". It is "" if there is none.
+func firstType(list *ast.FieldList) string {
+	if list.NumFields() == 0 {
+		return ""
+	}
+	return strings.ReplaceAll(types.ExprString(list.List[0].Type), "game.", "")
+}
+
+// declaredHooks returns the result types of the packages' functions that return a Handler, by the function's name.
 func declaredHooks(t *testing.T, dirs ...string) map[string]string {
 	t.Helper()
 	hooks := map[string]string{}
-	var paths []string
-	for _, dir := range dirs {
-		files, _ := filepath.Glob(filepath.Join(dir, "*.go")) // the pattern is valid
-		paths = append(paths, files...)
-	}
-
-	for _, path := range paths {
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		for _, decl := range file.Decls {
-			f, ok := decl.(*ast.FuncDecl)
-			if !ok || !f.Name.IsExported() || f.Type.Results == nil {
-				continue
-			}
-			if result := types.ExprString(f.Type.Results.List[0].Type); strings.HasPrefix(strings.TrimPrefix(result, "game."), "Handler[") {
-				hooks[f.Name.Name] = result
-			}
+	for name, f := range exportedFunctions(t, dirs...) {
+		if result := firstType(f.Results); strings.HasPrefix(result, "Handler[") {
+			hooks[name] = result
 		}
 	}
 	return hooks

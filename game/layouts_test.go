@@ -124,87 +124,91 @@ func sharedContextCases() map[string]contextCase[*game.Context] {
 	type ctx = *game.Context
 	deferReply := does(onLead, func(c ctx) { c.Reply(c.Defer(), counter{Count: 7}, nil) })
 	return map[string]contextCase[ctx]{
-		"Player":               reads(everywhere, func(c ctx) any { return c.Player() }),
-		"From":                 reads(everywhere, func(c ctx) any { return c.From().Player }),
-		"HasRole":              reads(everywhere, func(c ctx) any { return c.HasRole("host") }),
-		"IsGuest":              reads(everywhere, func(c ctx) any { return c.IsGuest() }),
-		"CheckPrize":           reads(everywhere, func(c ctx) any { return c.CheckPrize(1) }),
-		"Topic":                reads(everywhere, func(c ctx) any { return strings.Split(c.Topic(), "..")[0] }),
-		"ID":                   reads(everywhere, func(c ctx) any { return strings.Split(c.ID(), "..")[0] }),
-		"Now":                  reads(everywhere, func(c ctx) any { return c.Now().Round(time.Second).Unix() }),
-		"Age":                  reads(everywhere, func(c ctx) any { return c.Age() }),
-		"Rand":                 reads(everywhere, func(c ctx) any { return c.Rand().Uint64() > 0 }),
-		"Cluster.Locate":       reads(everywhere, func(c ctx) any { return monitor.Locate(c, otherRoom) }),
-		"Log":                  does(everywhere, func(c ctx) { c.Log().Debug("called") }),
-		"Audit":                does(everywhere, func(c ctx) { c.Audit("called") }),
-		"Cluster.Find":         does(onLead, func(c ctx) { monitor.Find(c, "ann") }),
-		"After":                does(onLead, func(c ctx) { c.After("timer", time.Second) }),
-		"Cancel":               does(onLead, func(c ctx) { c.Cancel("timer") }),
-		"Durable":              does(onLead, ctx.Durable),
-		"Close":                does(onLead, ctx.Close),
-		"ExpireAfter":          does(onLead, func(c ctx) { c.ExpireAfter(time.Hour) }), // TestBranched_ExpiresWhenLeadIsIdle has the expiry
-		"Defer":                deferReply,
-		"Reply":                deferReply,
-		"Deliver":              does(onLead, func(c ctx) { c.Deliver(otherRoom, news, counter{}) }),
-		"KeepDeadLetter":       does(everywhere, ctx.KeepDeadLetter),
-		"Ask":                  does(onLead, func(c ctx) { c.Ask(otherRoom, news, counter{}) }),
-		"Monitors.Watch":       does(onLead, func(c ctx) { _, _ = monitor.Watch(c, game.Address{Player: "nobody"}) }),
-		"Monitors.WatchNode":   does(onLead, func(c ctx) { _, _ = monitor.WatchNode(c, "none") }),
-		"Monitors.WatchWorker": does(onLead, func(c ctx) { _, _ = monitor.WatchWorker(c, "none", 0) }),
-		"Monitors.Unwatch":     does(onLead, func(c ctx) { monitor.Unwatch(c, 1) }),
+		"Player":         reads(everywhere, func(c ctx) any { return c.Player() }),
+		"From":           reads(everywhere, func(c ctx) any { return c.From().Player }),
+		"HasRole":        reads(everywhere, func(c ctx) any { return c.HasRole("host") }),
+		"IsGuest":        reads(everywhere, func(c ctx) any { return c.IsGuest() }),
+		"CheckPrize":     reads(everywhere, func(c ctx) any { return c.CheckPrize(1) }),
+		"Topic":          reads(everywhere, func(c ctx) any { return strings.Split(c.Topic(), "..")[0] }),
+		"ID":             reads(everywhere, func(c ctx) any { return strings.Split(c.ID(), "..")[0] }),
+		"Now":            reads(everywhere, func(c ctx) any { return c.Now().Round(time.Second).Unix() }),
+		"Age":            reads(everywhere, func(c ctx) any { return c.Age() }),
+		"Rand":           reads(everywhere, func(c ctx) any { return c.Rand().Uint64() > 0 }),
+		"Locate":         reads(everywhere, func(c ctx) any { return monitor.Locate(c, otherRoom) }),
+		"IsIsland":       does(everywhere, func(c ctx) { crowd.IsIsland(c) }),
+		"Log":            does(everywhere, func(c ctx) { c.Log().Debug("called") }),
+		"Audit":          does(everywhere, func(c ctx) { c.Audit("called") }),
+		"Find":           does(onLead, func(c ctx) { monitor.Find(c, "ann") }),
+		"After":          does(onLead, func(c ctx) { c.After("timer", time.Second) }),
+		"Cancel":         does(onLead, func(c ctx) { c.Cancel("timer") }),
+		"Durable":        does(onLead, ctx.Durable),
+		"Close":          does(onLead, ctx.Close),
+		"ExpireAfter":    does(onLead, func(c ctx) { c.ExpireAfter(time.Hour) }), // TestBranched_ExpiresWhenLeadIsIdle has the expiry
+		"Defer":          deferReply,
+		"Reply":          deferReply,
+		"Deliver":        does(onLead, func(c ctx) { c.Deliver(otherRoom, news, counter{}) }),
+		"KeepDeadLetter": does(everywhere, ctx.KeepDeadLetter),
+		"Ask":            does(onLead, func(c ctx) { c.Ask(otherRoom, news, counter{}) }),
+		"Watch":          does(onLead, func(c ctx) { _, _ = monitor.Watch(c, game.Address{Player: "nobody"}) }),
+		"WatchNode":      does(onLead, func(c ctx) { _, _ = monitor.WatchNode(c, "none") }),
+		"WatchWorker":    does(onLead, func(c ctx) { _, _ = monitor.WatchWorker(c, "none", 0) }),
+		"Unwatch":        does(onLead, func(c ctx) { monitor.Unwatch(c, 1) }),
 	}
 }
 
 func roomContextCases() map[string]contextCase[*game.RoomContext] {
 	type ctx = *game.RoomContext
 	cases := map[string]contextCase[ctx]{
-		"MemberCount":            reads(everywhere, func(c ctx) any { return c.MemberCount() }),
-		"Displaced":              reads(everywhere, func(c ctx) any { return crowd.CountDisplaced(c) }),
-		"Islands.Lag":            reads(everywhere, func(c ctx) any { return crowd.Lag(c).Round(time.Second) }),
-		"Islands.ClockOffset":    reads(everywhere, func(c ctx) any { return crowd.ClockOffset(c).Round(time.Second) }),
-		"Islands.LastPayout":     reads(onLead, func(c ctx) any { return crowd.ReportedPayout(c) }),
-		"Round.Status":           reads(everywhere, func(c ctx) any { return crowd.RoundOf(c, "vote").Status().Left.Round(time.Second) }),
-		"Unlist":                 does(everywhere, ctx.Unlist),
-		"Send":                   does(onLead|inBranch, func(c ctx) { c.Send("ann", news, counter{}) }),
-		"Members":                reads(0, func(c ctx) any { return slices.Collect(c.Members()) }),
-		"BranchMembers":          reads(inBranch, func(c ctx) any { return slices.Collect(crowd.BranchMembers(c)) }),
-		"HasMember":              reads(inBranch, func(c ctx) any { return c.HasMember("ann") }),
-		"Remove":                 reads(inBranch, func(c ctx) any { return c.Remove("ann") }),
-		"Group":                  reads(inBranch, func(c ctx) any { return c.Group("ann") }),
-		"Claim":                  reads(everywhere, func(c ctx) any { return c.Claim("name") }),
-		"OwnGroup":               reads(inBranch, func(c ctx) any { return c.OwnGroup() }),
-		"GroupLen":               reads(0, func(c ctx) any { return c.GroupLen("red") }),
-		"BranchGroupLen":         reads(inBranch, func(c ctx) any { return crowd.BranchGroupLen(c, "red") }),
-		"Offset":                 reads(inBranch, func(c ctx) any { return c.Offset() }),
-		"SetGroup":               does(inBranch, func(c ctx) { c.SetGroup("ann", "blue") }),
-		"PlayTimeLeft":           reads(onLead, func(c ctx) any { return c.PlayTimeLeft("timer").Round(time.Second) }),
-		"Board":                  reads(onLead, func(c ctx) any { return c.Board("board").Top(1) }),
-		"TableOf":                reads(onLead, func(c ctx) any { return game.TableOf[int](c, "table").Len() }),
-		"Task.Start":             reads(onLead, func(c ctx) any { return layoutTask.Start(c, 0) }),
-		"Task.Stop":              does(onLead, func(c ctx) { layoutTask.Stop(c, 0) }),
-		"Broadcast":              does(onLead, func(c ctx) { c.Broadcast(news, counter{}) }),
-		"BroadcastCorked":        does(onLead, func(c ctx) { crowd.BroadcastCorked(c, news, counter{}) }),
-		"Broadcast.To":           does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.To("red")) }),
-		"Broadcast.Except":       does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.Except("ann")) }),
-		"AfterPlay":              does(onLead, func(c ctx) { c.AfterPlay("timer", time.Second) }),
-		"SetTickInterval":        does(onLead, func(c ctx) { c.SetTickInterval(7 * time.Second) }),
-		"PublishStanding":        does(onLead, crowd.PublishStanding),
-		"PublishStandingQuietly": does(onLead, crowd.PublishStandingQuietly),
-		"Mirror":                 does(onLead, func(c ctx) { crowd.Mirror(c, counter{Count: 8}) }),
-		"Mirrored":               reads(everywhere, func(c ctx) any { return crowd.Mirrored[counter](c) }),
-		"Query":                  does(onLead, func(c ctx) { crowd.Query(c, news, counter{}) }),
-		"Scan":                   does(onLead, func(c ctx) { crowd.Scan(c, news, counter{}, crowd.Cursor{Width: 1 << 48}) }),
+		"MemberCount":             reads(everywhere, func(c ctx) any { return c.MemberCount() }),
+		"CountDisplaced":          reads(everywhere, func(c ctx) any { return crowd.CountDisplaced(c) }),
+		"Lag":                     reads(everywhere, func(c ctx) any { return crowd.Lag(c).Round(time.Second) }),
+		"ClockOffset":             reads(everywhere, func(c ctx) any { return crowd.ClockOffset(c).Round(time.Second) }),
+		"ReportedPayout":          reads(onLead, func(c ctx) any { return crowd.ReportedPayout(c) }),
+		"RoundOf.Status":          reads(everywhere, func(c ctx) any { return crowd.RoundOf(c, "vote").Status().Left.Round(time.Second) }),
+		"Islands":                 does(everywhere, func(c ctx) { crowd.Islands(c) }),
+		"SetCounted":              reads(everywhere, func(c ctx) any { return crowd.SetCounted(c, "unknown", false) }),
+		"AskIsland":               does(onLead, func(c ctx) { crowd.AskIsland(c, "gamed", otherRoom, news, counter{}) }),
+		"Unlist":                  does(everywhere, ctx.Unlist),
+		"Send":                    does(onLead|inBranch, func(c ctx) { c.Send("ann", news, counter{}) }),
+		"Members":                 reads(0, func(c ctx) any { return slices.Collect(c.Members()) }),
+		"BranchMembers":           reads(inBranch, func(c ctx) any { return slices.Collect(crowd.BranchMembers(c)) }),
+		"HasMember":               reads(inBranch, func(c ctx) any { return c.HasMember("ann") }),
+		"Remove":                  reads(inBranch, func(c ctx) any { return c.Remove("ann") }),
+		"Group":                   reads(inBranch, func(c ctx) any { return c.Group("ann") }),
+		"Claim":                   reads(everywhere, func(c ctx) any { return c.Claim("name") }),
+		"OwnGroup":                reads(inBranch, func(c ctx) any { return c.OwnGroup() }),
+		"GroupLen":                reads(0, func(c ctx) any { return c.GroupLen("red") }),
+		"BranchGroupLen":          reads(inBranch, func(c ctx) any { return crowd.BranchGroupLen(c, "red") }),
+		"Offset":                  reads(inBranch, func(c ctx) any { return c.Offset() }),
+		"SetGroup":                does(inBranch, func(c ctx) { c.SetGroup("ann", "blue") }),
+		"PlayTimeLeft":            reads(onLead, func(c ctx) any { return c.PlayTimeLeft("timer").Round(time.Second) }),
+		"Board":                   reads(onLead, func(c ctx) any { return c.Board("board").Top(1) }),
+		"TableOf":                 reads(onLead, func(c ctx) any { return game.TableOf[int](c, "table").Len() }),
+		"Task.Start":              reads(onLead, func(c ctx) any { return layoutTask.Start(c, 0) }),
+		"Task.Stop":               does(onLead, func(c ctx) { layoutTask.Stop(c, 0) }),
+		"Broadcast":               does(onLead, func(c ctx) { c.Broadcast(news, counter{}) }),
+		"BroadcastCorked":         does(onLead, func(c ctx) { crowd.BroadcastCorked(c, news, counter{}) }),
+		"Broadcast.To":            does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.To("red")) }),
+		"Broadcast.Except":        does(onLead, func(c ctx) { c.Broadcast(news, counter{}, game.Except("ann")) }),
+		"AfterPlay":               does(onLead, func(c ctx) { c.AfterPlay("timer", time.Second) }),
+		"SetTickInterval":         does(onLead, func(c ctx) { c.SetTickInterval(7 * time.Second) }),
+		"PublishStanding":         does(onLead, func(c ctx) { crowd.PublishStanding(c) }),
+		"PublishStanding.Quietly": does(onLead, func(c ctx) { crowd.PublishStanding(c, crowd.Quietly()) }),
+		"Mirror":                  does(onLead, func(c ctx) { crowd.Mirror(c, counter{Count: 8}) }),
+		"Mirrored":                reads(everywhere, func(c ctx) any { return crowd.Mirrored[counter](c) }),
+		"Query":                   does(onLead, func(c ctx) { crowd.Query(c, news, counter{}) }),
+		"Scan":                    does(onLead, func(c ctx) { crowd.Scan(c, news, counter{}, crowd.Cursor{Width: 1 << 48}) }),
 		"NewRound": reads(onLead, func(c ctx) any {
 			round := crowd.NewRound(c)
 			round.Open(time.Minute)
 			return round.Status().Left
 		}),
-		"Round.Open":    does(onLead, func(c ctx) { crowd.RoundOf(c, "next").Open(time.Second) }),
-		"Round.Shorten": does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Shorten(0) }),
-		"Round.Collect": does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Collect() }),
-		"Round.Peek":    does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Peek() }),
-		"Invite":        reads(0, func(c ctx) any { return c.Invite("eve", time.Second) }),
-		"List":          does(0, func(c ctx) { c.List(game.Labels{}) }),
+		"RoundOf.Open":    does(onLead, func(c ctx) { crowd.RoundOf(c, "next").Open(time.Second) }),
+		"RoundOf.Shorten": does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Shorten(0) }),
+		"RoundOf.Collect": does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Collect() }),
+		"RoundOf.Peek":    does(onLead, func(c ctx) { crowd.RoundOf(c, "vote").Peek() }),
+		"Invite":          reads(0, func(c ctx) any { return c.Invite("eve", time.Second) }),
+		"List":            does(0, func(c ctx) { c.List(game.Labels{}) }),
 	}
 	for name, shared := range sharedContextCases() {
 		cases[name] = reads(shared.works, func(c ctx) any { return shared.use(&c.Context) })
@@ -215,21 +219,21 @@ func roomContextCases() map[string]contextCase[*game.RoomContext] {
 func playerContextCases() map[string]func(*game.PlayerContext) any {
 	type ctx = *game.PlayerContext
 	cases := map[string]func(ctx) any{
-		"Claim":          func(c ctx) any { return c.Claim("name") },
-		"Network":        func(c ctx) any { return c.Network() },
-		"IsErased":       func(c ctx) any { return c.IsErased() },
-		"IsBanned":       func(c ctx) any { return c.IsBanned() },
-		"HasSession":     func(c ctx) any { return c.HasSession() },
-		"OfflineSince":   func(c ctx) any { return c.OfflineSince() },
-		"IsMember":       func(c ctx) any { return c.IsMember() },
-		"IsSpectator":    func(c ctx) any { return c.IsSpectator() },
-		"CatchUp":        func(c ctx) any { return crowd.CatchUp(c) },
-		"ReadStanding":   func(c ctx) any { return *crowd.ReadStanding[counter](c) },
-		"Round.Add":      func(c ctx) any { return crowd.Add(c, "vote", 1, 5) },
-		"Round.SetScore": func(c ctx) any { return crowd.SetScore(c, "vote", 5, "Ann") },
-		"Task.Start":     func(c ctx) any { return layoutTask.Start(c, 0) },
-		"Settle":         does(everywhere, func(c ctx) { crowd.Settle(c) }).use,
-		"Push":           does(everywhere, func(c ctx) { c.Push(news, counter{}) }).use,
+		"Claim":        func(c ctx) any { return c.Claim("name") },
+		"Network":      func(c ctx) any { return c.Network() },
+		"IsErased":     func(c ctx) any { return c.IsErased() },
+		"IsBanned":     func(c ctx) any { return c.IsBanned() },
+		"HasSession":   func(c ctx) any { return c.HasSession() },
+		"OfflineSince": func(c ctx) any { return c.OfflineSince() },
+		"IsMember":     func(c ctx) any { return c.IsMember() },
+		"IsSpectator":  func(c ctx) any { return c.IsSpectator() },
+		"CatchUp":      func(c ctx) any { return crowd.CatchUp(c) },
+		"ReadStanding": func(c ctx) any { return *crowd.ReadStanding[counter](c) },
+		"Add":          func(c ctx) any { return crowd.Add(c, "vote", 1, 5) },
+		"SetScore":     func(c ctx) any { return crowd.SetScore(c, "vote", 5, "Ann") },
+		"Task.Start":   func(c ctx) any { return layoutTask.Start(c, 0) },
+		"Settle":       does(everywhere, func(c ctx) { crowd.Settle(c) }).use,
+		"Push":         does(everywhere, func(c ctx) { c.Push(news, counter{}) }).use,
 	}
 	for name, shared := range sharedContextCases() {
 		cases[name] = func(c ctx) any { return shared.use(&c.Context) }
@@ -342,14 +346,24 @@ func TestContext_WorksOrFailsLoudlyInEachLayout(t *testing.T) {
 	}
 }
 
-func TestContext_EachMethodHasACase(t *testing.T) {
-	for contextType, names := range map[reflect.Type][]string{
+func TestContext_EachFunctionHasACase(t *testing.T) {
+	for contextType, cases := range map[reflect.Type][]string{
 		reflect.TypeFor[*game.RoomContext]():   slices.Collect(maps.Keys(roomContextCases())),
 		reflect.TypeFor[*game.PlayerContext](): slices.Collect(maps.Keys(playerContextCases())),
 	} {
+		var names []string
 		for method := range contextType.Methods() {
-			if !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name+".", method.Name+".") }) {
-				t.Errorf("%s.%s has no case", contextType, method.Name)
+			names = append(names, method.Name)
+		}
+		for name, f := range exportedFunctions(t, apiDirs...) {
+			if param := firstType(f.Params); param == "AnyContext" || param == "*"+contextType.Elem().Name() {
+				names = append(names, name)
+			}
+		}
+
+		for _, name := range names {
+			if !slices.ContainsFunc(cases, func(c string) bool { return strings.HasPrefix(c+".", name+".") }) {
+				t.Errorf("%s has no case with a %s", name, contextType)
 			}
 		}
 	}

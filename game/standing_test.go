@@ -10,13 +10,13 @@ import (
 	"gamed/game/gametest"
 )
 
-func TestPublishStandingQuietly_SkipsOnlyNeedlessHooks(t *testing.T) {
+func TestPublishStanding_QuietlySkipsOnlyNeedlessHooks(t *testing.T) {
 	const topic = "quiet:a"
 	var ran []string
-	publish := func(event string, how func(*game.RoomContext)) game.Handler[counter, *game.RoomContext] {
+	publish := func(event string, options ...crowd.PublishOption) game.Handler[counter, *game.RoomContext] {
 		return game.On(event, func(s *counter, c *game.RoomContext, none game.None) (game.None, error) {
 			s.Count++
-			how(c)
+			crowd.PublishStanding(c, options...)
 			return none, nil
 		})
 	}
@@ -24,8 +24,8 @@ func TestPublishStandingQuietly_SkipsOnlyNeedlessHooks(t *testing.T) {
 		Name:        "quiet",
 		PlayerParts: game.EndWithRoom,
 		Room: game.RoomOf(
-			publish("loud", crowd.PublishStanding),
-			publish("quiet", crowd.PublishStandingQuietly),
+			publish("loud"),
+			publish("quiet", crowd.Quietly()),
 			crowd.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
 		),
 		Player: game.PlayerOf(

@@ -45,7 +45,7 @@
 //
 //   - Tell the player parts the room's state: [Standing], [PublishStanding], [ReadStanding], [CatchUp].
 //   - React to it in each part: [DerivedPushes], [OnStanding], [Settle]. Save writes to sockets: [BroadcastCorked].
-//   - Count answers: [NewRound], [Round.Open], [Add], [SetScore], [OnTally], [OnPartialTally]. Time them: [CountedTime].
+//   - Count answers: [NewRound], [Round.Open], [Add], [SetScore], [OnTally]. Time them: [CountedTime].
 //   - Ask all parts, such as for a leaderboard or an export: [Query], [Scan], [OnQuery], [OnQueryResult].
 //   - Tell players that a server fault has stopped the clock: [OnStoppage], [CountDisplaced].
 //   - Spread one room over all nodes: [Branched], [Mirror], [BranchMembers].

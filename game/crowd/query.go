@@ -14,7 +14,7 @@ import (
 // [Round] it stores nothing per player, so use it for what the parts can derive, such as a leaderboard.
 //
 // The sum includes each part exactly once, even if nodes crash, and each part has seen the last [Standing] that was published. For nodes
-// that are down it waits as [OnTally] or [OnPartialTally] does. Identical concurrent queries are coalesced. Query panics if the room has no
+// that are down it waits as [OnTally] does. Identical concurrent queries are coalesced. Query panics if the room has no
 // OnQueryResult for the event, or if the encoded argument exceeds 512 bytes.
 func Query[In any, E game.Name[In]](c *game.RoomContext, event E, arg In) {
 	startQuery(c, part.TallyQuery, part.Query{Event: string(event)}, arg)

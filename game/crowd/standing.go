@@ -1,6 +1,8 @@
 package crowd
 
 import (
+	"slices"
+
 	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
@@ -21,21 +23,25 @@ func Standing[S, T any](f func(S, *game.RoomContext) T) game.Handler[S, *game.Ro
 
 // PublishStanding sends the [Standing], as it is at this point of the handler, to the player parts. It costs one message per node, and no
 // write per player. All parts have it before a later round or query is counted. It panics if the room has no Standing.
-func PublishStanding(c *game.RoomContext) {
+func PublishStanding(c *game.RoomContext, options ...PublishOption) {
 	typed.RequireHandler(c, "crowd.Standing", "")
-	typed.Raw(c).PublishStanding(typed.RoomOf(c).EncodeStanding(c), false)
+	raw := typed.Raw(c)
+	wantsQuiet := slices.Contains(options, Quietly())
+	raw.PublishStanding(typed.RoomOf(c).EncodeStanding(c), wantsQuiet && *raw.MayBeQuiet)
+	if wantsQuiet {
+		*raw.MayBeQuiet = true
+	}
 }
 
-// PublishStandingQuietly is [PublishStanding] for a change that the parts only read, such as the opening of a question. A part that has the
-// previous standing gets this one without running a handler, neither [OnStanding] nor [DerivedPushes]. In a crowd that is much cheaper.
+// PublishOption is an option of [PublishStanding].
+type PublishOption struct{ isQuiet bool }
+
+// Quietly is for a change that the parts only read, such as the opening of a question. A part that has the previous standing gets this one
+// without running a handler, neither [OnStanding] nor [DerivedPushes]. In a crowd that is much cheaper.
 //
-// The handlers may run nevertheless, for example after a fault. They always do for the first call since the room was loaded, because a
-// restored room may be behind its parts.
-func PublishStandingQuietly(c *game.RoomContext) {
-	typed.RequireHandler(c, "crowd.Standing", "")
-	typed.Raw(c).PublishStanding(typed.RoomOf(c).EncodeStanding(c), *typed.Raw(c).MayBeQuiet)
-	*typed.Raw(c).MayBeQuiet = true
-}
+// The handlers may run nevertheless, for example after a fault. They always do for the first quiet standing since the room was loaded,
+// because a restored room may be behind its parts.
+func Quietly() PublishOption { return PublishOption{isQuiet: true} }
 
 // ReadStanding returns the room's [Standing]. All players of a node share it, so do not change it.
 //

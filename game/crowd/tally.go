@@ -15,7 +15,7 @@ type Tally struct {
 	Slots     [32]int64 // the sums of [Add], by slot
 	Best      []Scored  // the highest 100 of [SetScore], the highest first; equal scores by player
 	Ranking   Ranking   // the distribution of all scores
-	Uncounted Uncounted // the members missing from the sum; see [OnPartialTally]
+	Uncounted Uncounted // the members missing from the sum; see [Timeout]
 	IsFinal   bool      // the round is closed; false after [Round.Peek]
 
 	Stoppage time.Duration // how long the play clock was stopped during the round; with branches, the maximum
@@ -79,20 +79,23 @@ func (u Uncounted) Includes(c *game.PlayerContext) bool {
 // missing as a whole does not make it true.
 func (u Uncounted) HasPartialCluster() bool { return len(u.Partitions)+len(u.Holes) > 0 }
 
-// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A tally waits until all members can be counted;
-// [OnPartialTally] limits that wait.
-func OnTally[S any](f func(*S, *game.RoomContext, Tally)) game.Handler[S, *game.RoomContext] {
-	return OnPartialTally(0, f)
-}
-
-// OnPartialTally is OnTally with a timeout for players whose replicas are all down. The timeout also limits how long the room's play clock
-// stays stopped for them. After the timeout, those players are reported in [Tally.Uncounted], even if they return before the [Round]
-// closes.
-func OnPartialTally[S any](wait time.Duration, f func(*S, *game.RoomContext, Tally)) game.Handler[S, *game.RoomContext] {
+// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A tally waits until all members can be counted, unless the
+// option [Timeout] limits that wait.
+func OnTally[S any](f func(*S, *game.RoomContext, Tally), options ...TallyOption) game.Handler[S, *game.RoomContext] {
 	return newHook("OnTally", "", func(l *typed.Hooks[S, *game.RoomContext]) {
 		l.OnTally = func(s *S, c *game.RoomContext, request part.TallyRequest, sum *part.Tally, missing part.Uncounted) {
 			f(s, c, newTally(request, sum, missing))
 		}
-		l.TallyTimeout = wait
+		for _, option := range options {
+			l.TallyTimeout = option.timeout
+		}
 	})
 }
+
+// TallyOption is an option of [OnTally].
+type TallyOption struct{ timeout time.Duration }
+
+// Timeout limits how long the room's tallies and queries wait for players whose replicas are all down, and how long its play clock stays
+// stopped for them. After the timeout, those players are reported in [Tally.Uncounted], even if they return before the [Round] closes.
+// With 0, the default, there is no limit.
+func Timeout(d time.Duration) TallyOption { return TallyOption{timeout: d} }

@@ -132,7 +132,7 @@ func (r *room) publishPhase(c *game.RoomContext, p phase) {
 		r.RankedSeq = r.Seq
 	}
 	if isQuiet {
-		crowd.PublishStandingQuietly(c)
+		crowd.PublishStanding(c, crowd.Quietly())
 	} else {
 		crowd.PublishStanding(c)
 	}

@@ -112,7 +112,7 @@ func New(opt Options) game.Game {
 		game.OnTimer("poll", (*room).pollTally),
 		game.OnTimer("overdue", (*room).pauseIfOverdue),
 		game.OnTimer("names", (*room).pollNames),
-		crowd.OnPartialTally(tallyTimeout, (*room).handleTally),
+		crowd.OnTally((*room).handleTally, crowd.Timeout(tallyTimeout)),
 		crowd.OnStoppage((*room).handleStoppage),
 		game.Waits(room.describeWait),
 		game.Upgrade(1, (*room).upgradeFromV1),

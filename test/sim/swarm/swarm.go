@@ -121,7 +121,7 @@ func Games() []game.Game {
 		{Name: Lobby, Player: game.PlayerOf(playerHandlers()...), PlayerParts: game.EndWithRoom,
 			Room: roomWith(tally, game.Lobby(open), game.PrivateRooms(open))},
 		{Name: Matched, Player: game.PlayerOf(append(playerHandlers(), wish)...), PlayerParts: game.EndWithRoom,
-			Room: roomWith(crowd.OnPartialTally(time.Hour, (*Ledger).onTally), game.Matchmaker[Ledger](eachParty, nil))},
+			Room: roomWith(crowd.OnTally((*Ledger).onTally, crowd.Timeout(time.Hour)), game.Matchmaker[Ledger](eachParty, nil))},
 		{Name: Profile, Player: game.PlayerOf(
 			game.OnOther(func(_ *profile, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
 				return in.Clone(), nil

@@ -321,7 +321,7 @@ func (t *turn) mirror() {
 	t.Mirrored = len(t.Executed)
 	crowd.Mirror(t.room, t.view(t.room))
 	t.publishStanding()
-	crowd.PublishStandingQuietly(t.room) // a part that misses the first must run its hooks for this one
+	crowd.PublishStanding(t.room, crowd.Quietly()) // a part that misses the first must run its hooks for this one
 }
 
 // openRound names the round after its call. A call that runs again must not reuse that name; Ledger.execute reports the repetition.
