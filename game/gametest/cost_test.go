@@ -7,7 +7,6 @@ import (
 
 	"gamed/game"
 	"gamed/internal/envelope"
-	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
 )
 
@@ -18,29 +17,31 @@ func lenient(t testing.TB, g game.Game) *World {
 	return w
 }
 
-// arena is a ticking room, written against the low-level API of package part.
-type arena struct{ probe }
-
-var arenaPush = part.NewMap().Int("n", 1)
-
-func (a *arena) Call(c *part.Context, m *part.Message) {
-	c.Join()
-	c.SetGroup(m.From.Player, m.Event)
-	c.Every(50 * time.Millisecond)
+// newArena returns a ticking room whose members are in two teams.
+func newArena() game.Game {
+	var push any = game.Encode(map[string]int{"n": 1})
+	return game.Game{Name: "arena", Room: game.RoomOf(
+		game.OnJoin(func(_ *int, c *game.RoomContext, in team) error {
+			c.SetGroup(c.Player(), in.Team)
+			c.SetTickInterval(50 * time.Millisecond)
+			return nil
+		}),
+		game.OnTick(func(ticks *int, c *game.RoomContext) {
+			*ticks++
+			c.Broadcast("at", push, game.To("red"), game.Latest("at"))
+			c.Broadcast("clock", push, game.Droppable())
+			c.Send("p1", "you", push)
+		}),
+	)}
 }
 
-func (a *arena) Tick(c *part.Context) {
-	a.n++
-	c.Broadcast("at", arenaPush, part.To("red"), part.Latest("at"))
-	c.Broadcast("clock", arenaPush, part.Droppable())
-	c.Send("p1", "you", arenaPush)
-}
+type team struct{ Team string }
 
 // The measurement ends where the pushes leave the room's outbox.
 func TestTick_DoesNotAllocate(t *testing.T) {
-	w := lenient(t, game.Game{Name: "arena", Room: roomKind(part.Capabilities{}, func() part.Room { return &arena{} })})
+	w := lenient(t, newArena())
 	for i := range 10 {
-		w.Player("p"+strconv.Itoa(i)).OK("arena:", []string{"red", "blue"}[i%2], nil)
+		w.Player("p"+strconv.Itoa(i)).OK("arena:", "join", team{Team: []string{"red", "blue"}[i%2]})
 	}
 
 	w.Advance(time.Minute)

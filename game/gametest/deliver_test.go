@@ -1,74 +1,71 @@
 package gametest
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"gamed/game"
 	"gamed/internal/part"
-	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // gifts is a game in which players and rooms give each other coins. Each part counts its own coins.
 func gifts() game.Game {
-	return game.Game{Name: "gifts",
+	return game.Game{
+		Name:        "gifts",
 		PlayerParts: game.OutliveRoom,
-		Player:      playerKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
-		Room:        roomKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
-}
-
-type purse struct {
-	part.NoHooks
-	coins int64
-}
-
-func (p *purse) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, p.coins) }
-
-func (p *purse) Restore(b []byte) error {
-	return part.Payload(b).Decode(&p.coins)
-}
-
-func (p *purse) Call(c *part.Context, m *part.Message) {
-	f := m.Payload.Fields()
-	n := f.IntOr("n", 1)
-	switch m.Event {
-	case "give": // to a player or to the room
-		p.coins -= n
-		c.Changed()
-		c.Deliver(part.Address{Player: f.Text("to"), Topic: "gifts:x"}, "take", part.NewMap().Int("n", n))
-	case "later":
-		c.After("prize", time.Second)
-	case "take":
-		p.coins += n
-		if n == 13 {
-			panic("bad luck")
-		}
-		c.Changed()
-		if n > 100 {
-			c.Fail(protocol.CodeInvalid, "too much")
-		} else if n == 7 && c.Now().Second() < 30 {
-			c.Fail(protocol.CodeBusy, "not now")
-		}
+		Room:        game.RoomOf(game.OnDeliver("take", func(p *purse, c *game.RoomContext, g gift) error { return p.take(&c.Context, g) })),
+		Player: game.PlayerOf(
+			game.On("give", (*purse).give),
+			game.OnDeliver("take", func(p *purse, c *game.PlayerContext, g gift) error { return p.take(&c.Context, g) }),
+			game.OnDelivered("take", (*purse).refundIfRefused),
+			onEvent("later", func(_ *purse, c *game.PlayerContext) { c.After("prize", time.Second) }),
+			game.OnTimer("prize", func(_ *purse, c *game.PlayerContext) {
+				c.Deliver(game.Address{Player: "bob", Topic: "gifts:x"}, "take", gift{N: 1})
+				c.Durable()
+			}),
+		),
 	}
 }
 
-func (p *purse) Timer(c *part.Context, _ string) {
-	c.Deliver(part.Address{Player: "bob", Topic: "gifts:x"}, "take", nil)
-	c.Durable()
+type purse struct{ Coins int64 }
+
+type gift struct {
+	To string // a player, or "" for the room
+	N  int64
 }
 
-func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
-	if f := d.Payload.Fields(); d.Code != protocol.CodeOK {
-		p.coins += f.Int("n")
-		c.Changed()
+func (p *purse) give(c *game.PlayerContext, g gift) (game.None, error) {
+	p.Coins -= g.N
+	c.Deliver(game.Address{Player: g.To, Topic: "gifts:x"}, "take", g)
+	return game.None{}, nil
+}
+
+func (p *purse) take(c *game.Context, g gift) error {
+	p.Coins += g.N
+	switch {
+	case g.N == 13:
+		panic("bad luck")
+	case g.N > 100:
+		return errors.New("too much")
+	case g.N == 7 && c.Now().Second() < 30:
+		return game.Refuse(protocol.CodeBusy, "not now")
+	}
+	return nil
+}
+
+func (p *purse) refundIfRefused(_ *game.PlayerContext, g gift, refused error) {
+	if refused != nil {
+		p.Coins += g.N
 	}
 }
 
-func (w *World) coins(player string) (n int64) {
-	_ = part.Payload(w.State(game.Address{Player: player, Topic: "gifts:x"})).Decode(&n) // a part without state has 0 coins
-	return n
+func (w *World) coins(player string) int64 {
+	var p purse
+	_ = game.Payload(w.State(game.Address{Player: player, Topic: "gifts:x"})).Decode(&p) // a part without state has 0 coins
+	return p.Coins
 }
 
 func TestDelivery_ExecutesOnceOrBounces(t *testing.T) {
@@ -76,7 +73,7 @@ func TestDelivery_ExecutesOnceOrBounces(t *testing.T) {
 		w := New(t, gifts())
 		ann := w.Player("ann")
 		w.Faults(func(Delivery) Fate { return fate })
-		give := func(to string, n int64) { ann.OK("gifts:x", "give", part.NewMap().Text("to", to).Int("n", n)) }
+		give := func(to string, n int64) { ann.OK("gifts:x", "give", gift{To: to, N: n}) }
 		give("bob", 1)
 		give("bob", 101) // the receiver rejects it
 		give("bob", 13)  // the receiver's handler panics
@@ -104,11 +101,11 @@ func TestDelivery_QueueIsBounded(t *testing.T) {
 	})
 
 	for range part.MaxDeliveries {
-		ann.OK("gifts:x", "give", part.NewMap().Text("to", "bob"))
+		ann.OK("gifts:x", "give", gift{To: "bob", N: 1})
 	}
 
-	ann.Refused(protocol.CodeBusy, "gifts:x", "give", part.NewMap().Text("to", "bob"))
-	ann.OK("gifts:x", "give", part.NewMap().Text("to", "cat"))
+	ann.Refused(protocol.CodeBusy, "gifts:x", "give", gift{To: "bob", N: 1})
+	ann.OK("gifts:x", "give", gift{To: "cat", N: 1})
 	if a, c := w.coins("ann"), w.coins("cat"); a != -part.MaxDeliveries-1 || c != 1 {
 		t.Errorf("coins of ann and cat = %d, %d; want %d, 1", a, c, -part.MaxDeliveries-1)
 	}
@@ -125,8 +122,8 @@ func ExampleWorld_Deliver() {
 	w := New(&testing.T{}, gifts())
 	shop := game.Address{Topic: "gifts:x"}
 	bob := game.Address{Player: "bob", Topic: "gifts:x"}
-	fmt.Println(w.Deliver(shop, bob, "take", part.NewMap().Int("n", 5)))
-	fmt.Println(w.Deliver(shop, bob, "take", part.NewMap().Int("n", 500)))
+	fmt.Println(w.Deliver(shop, bob, "take", gift{N: 5}))
+	fmt.Println(w.Deliver(shop, bob, "take", gift{N: 500}))
 	// Output:
 	// ok
 	// invalid

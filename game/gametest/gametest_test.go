@@ -10,54 +10,32 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/game/monitor"
 	"gamed/internal/part"
-	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
-// probe is a game whose handlers are functions of the test.
-type probe struct {
-	part.NoHooks
-	call   func(p *probe, c *part.Context, m *part.Message)
-	n      int64
-	secret int64 // not in the snapshot
+// onEvent handles a client's event that has neither a payload nor a reply.
+func onEvent[S any, C game.AnyContext](event string, f func(*S, C)) game.Handler[S, C] {
+	return game.On(event, func(s *S, c C, _ game.None) (game.None, error) {
+		f(s, c)
+		return game.None{}, nil
+	})
 }
 
-func (p *probe) Call(c *part.Context, m *part.Message) { p.call(p, c, m) }
-
-func (p *probe) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, p.n) }
-
-func (p *probe) Restore(b []byte) error {
-	return part.Payload(b).Decode(&p.n)
+// players returns the game "probe", which has only player parts.
+func players[S any](handlers ...game.Handler[S, *game.PlayerContext]) game.Game {
+	return game.Game{Name: "probe", HasTopic: game.AnyTopic, Player: game.PlayerOf(handlers...)}
 }
 
-// hearing is a probe that reports the calls of its hooks.
-type hearing struct {
-	*probe
-	heard func(c *part.Context, what string)
-}
+type count struct{ N int64 }
 
-func (h hearing) Answered(c *part.Context, tag string, code protocol.Code, p part.Payload) {
-	h.heard(c, fmt.Sprintf("answered %s %s %s", tag, code, Value{nil, game.Payload(p)}))
-}
-func (h hearing) Timer(c *part.Context, name string)  { h.heard(c, "timer "+name) }
-func (h hearing) Left(c *part.Context, player string) { h.heard(c, "left "+player) }
-
-// playerKind is game.PlayerOf for a hand-written part.
-func playerKind(caps part.Capabilities, create func() part.Player) func(string) game.Player {
-	kind := part.NewKind(caps, create)
-	return func(string) game.Player { return kind }
-}
-
-// roomKind is game.RoomOf for a hand-written part.
-func roomKind(caps part.Capabilities, create func() part.Room) func(string) game.Room {
-	kind := part.NewKind(caps, create)
-	return func(string) game.Room { return kind }
-}
-
-func players(call func(p *probe, c *part.Context, m *part.Message)) game.Game {
-	return game.Game{Name: "probe", HasTopic: game.AnyTopic,
-		Player: playerKind(part.Capabilities{}, func() part.Player { return &probe{call: call} })}
+// describeOutcome returns the code and text of a refusal, or else the value.
+func describeOutcome(value any, err error) string {
+	if refusal, ok := errors.AsType[*game.Refusal](err); ok {
+		return fmt.Sprintf("%s: %s", refusal.Code, refusal.Text)
+	}
+	return fmt.Sprint(value)
 }
 
 // tb is a testing.TB that records failures instead of failing.
@@ -77,15 +55,18 @@ func (t *tb) has(real *testing.T, text string) {
 	}
 }
 
-func TestChanged_OmissionFailsTest(t *testing.T) {
+func TestRead_ChangeFailsTest(t *testing.T) {
+	increment := func(s map[string]int64, _ *game.PlayerContext, _ game.None) (count, error) {
+		s["n"]++
+		return count{N: s["n"]}, nil
+	}
 	f := &tb{TB: t}
-	ann := New(f, players(func(p *probe, c *part.Context, m *part.Message) {
-		p.n++
-		if m.Event == "say so" {
-			c.Changed()
-		}
-		c.Reply(part.NewMap().Int("n", p.n))
-	})).Player("ann")
+	ann := New(f, players(
+		game.On("say so", func(s *map[string]int64, c *game.PlayerContext, in game.None) (count, error) {
+			return increment(*s, c, in)
+		}),
+		game.Read("forget", increment),
+	)).Player("ann")
 
 	ann.OK("probe:x", "say so", nil)
 	if len(f.errors) != 0 {
@@ -101,49 +82,58 @@ func TestChanged_OmissionFailsTest(t *testing.T) {
 	}
 }
 
-func TestSnapshot_OmittedStateIsLost(t *testing.T) {
-	ann := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
-		p.secret++
-		if p.secret > 1 {
-			t.Error("a field that Snapshot omits survived until the next call")
-		}
-		p.n++
-		c.Changed()
-		c.Reply(part.NewMap().Int("n", p.n))
-	})).Player("ann")
+// forgetful has a marshaler that omits a field.
+type forgetful struct{ saved, omitted byte }
 
-	ann.OK("probe:x", "a", nil)
-	if got := ann.OK("probe:x", "b", nil).Int("n"); got != 2 {
+func (f forgetful) MarshalBinary() ([]byte, error) { return []byte{f.saved}, nil }
+
+func (f *forgetful) UnmarshalBinary(b []byte) error {
+	f.saved = b[0]
+	return nil
+}
+
+func TestSnapshot_OmittedStateIsLost(t *testing.T) {
+	ann := New(t, players(game.On("add", func(f *forgetful, _ *game.PlayerContext, _ game.None) (count, error) {
+		f.omitted++
+		if f.omitted > 1 {
+			t.Error("a field that the marshaler omits survived until the next call")
+		}
+		f.saved++
+		return count{N: int64(f.saved)}, nil
+	}))).Player("ann")
+
+	ann.OK("probe:x", "add", nil)
+	if got := ann.OK("probe:x", "add", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d, want 2", got)
 	}
 }
 
 func TestPayload_OverwrittenAfterHandler(t *testing.T) {
 	var kept game.Payload
-	ann := New(t, players(func(_ *probe, c *part.Context, m *part.Message) {
-		kept = game.Payload(m.Payload)
-		c.ReplyPayload(m.Payload)
-	})).Player("ann")
-	sent := part.NewMap().Int("a", 1).Payload()
-	code, got := ann.Call("probe:x", "a", sent)
-	if code != protocol.CodeOK || string(got) != string(part.NewMap().Int("a", 1).Payload()) {
+	ann := New(t, players(game.OnOther(func(_ *game.None, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
+		kept = in
+		return in, nil
+	}))).Player("ann")
+
+	code, got := ann.Call("probe:x", "a", count{N: 1})
+	if code != protocol.CodeOK || string(got) != string(game.Encode(count{N: 1})) {
 		t.Errorf("Call = %s % x, want ok and the request's payload", code, got)
 	}
+
 	if !slices.Equal(kept, game.Payload{0xc1, 0xc1, 0xc1, 0xc1}) {
 		t.Errorf("retained payload = % x, want it overwritten with c1", kept)
 	}
 }
 
 func TestPanic_FailsOneMessage(t *testing.T) {
-	w := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
-		p.n++
-		c.Changed()
+	w := New(t, players(game.OnOther(func(s *count, c *game.PlayerContext, event string, _ game.Payload) (game.Payload, error) {
+		s.N++
 		c.Push("counted", nil)
-		c.Reply(part.NewMap().Int("n", p.n))
-		if m.Event == "break" {
+		if event == "break" {
 			panic("on purpose")
 		}
-	}))
+		return game.Encode(*s), nil
+	})))
 
 	ann := w.Player("ann")
 	ann.OK("probe:x", "a", nil)
@@ -154,28 +144,27 @@ func TestPanic_FailsOneMessage(t *testing.T) {
 	if got := len(ann.Pushes()); got != 2 {
 		t.Errorf("%d pushes, want 2", got)
 	}
-
 }
 
 func TestPanic_RollsBackMembership(t *testing.T) {
-	g := game.Game{Name: "probe", Room: roomKind(part.Capabilities{}, func() part.Room {
-		return &probe{call: func(_ *probe, c *part.Context, m *part.Message) {
-			c.Roster.Each(func(name string) bool { return c.Leave(name) })
-			c.Join()
-			if m.Event == "break" {
-				panic("on purpose")
-			}
-		}}
-	})}
+	type entry struct{ MustPanic bool }
+	w := New(t, game.Game{Name: "probe", Room: game.RoomOf(game.OnJoin(func(_ *game.None, c *game.RoomContext, in entry) error {
+		if c.Player() != "ann" {
+			c.Remove("ann")
+		}
+		if in.MustPanic {
+			panic("on purpose")
+		}
+		return nil
+	}))})
 
-	w := New(t, g)
-	w.Player("ann").OK("probe:x", "a", nil)
-	w.Player("bob").Refused(protocol.CodeInternal, "probe:x", "break", nil)
+	w.Player("ann").OK("probe:x", "join", entry{})
+	w.Player("bob").Refused(protocol.CodeInternal, "probe:x", "join", entry{MustPanic: true})
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"ann"}) {
 		t.Errorf("Members after the panic = %v, want [ann]", got)
 	}
 
-	w.Player("bob").OK("probe:x", "a", nil)
+	w.Player("bob").OK("probe:x", "join", entry{})
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"bob"}) {
 		t.Errorf("Members = %v, want [bob]", got)
 	}
@@ -183,23 +172,24 @@ func TestPanic_RollsBackMembership(t *testing.T) {
 
 func TestCall_DeferredTimesOut(t *testing.T) {
 	var heard []string
-	g := players(nil)
-	g.PlayerParts = game.OutliveRoom
-	g.Player = playerKind(part.Capabilities{}, func() part.Player {
-		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
-			switch m.Event {
-			case "never":
-				c.Defer()
-			case "twice":
-				c.ReplyTo(c.Defer(), part.NewMap().Int("a", 1))
-				c.ReplyTo(c.To, part.NewMap().Int("a", 2))
-			default:
-				c.Call(part.Address{Player: "bob", Topic: "probe:x"}, m.Event[5:], nil, "tag")
+	w := New(t, players(
+		onEvent("never", func(_ *game.None, c *game.PlayerContext) { c.Defer() }),
+		game.On("ask", func(_ *game.None, c *game.PlayerContext, replies int64) (game.None, error) {
+			c.Ask(game.Address{Player: "bob", Topic: "probe:x"}, "question", replies)
+			return game.None{}, nil
+		}),
+		game.OnAsk("question", func(_ game.None, c *game.PlayerContext, replies int64) (count, error) {
+			caller := c.Defer()
+			for i := range replies {
+				c.Reply(caller, count{N: i + 1}, nil)
 			}
-		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
-	})
+			return count{}, nil
+		}),
+		game.OnReply("question", func(_ *game.None, _ *game.PlayerContext, _ int64, reply count, err error) {
+			heard = append(heard, describeOutcome(reply.N, err))
+		}),
+	))
 
-	w := New(t, g)
 	ann := w.Player("ann")
 	begin := w.Now()
 	ann.Refused(protocol.CodeAborted, "probe:x", "never", nil)
@@ -208,15 +198,15 @@ func TestCall_DeferredTimesOut(t *testing.T) {
 		t.Errorf("the deferred call timed out after %v, want %v", d, part.DeferTimeout)
 	}
 
-	ann.OK("probe:x", "call never", nil)
+	ann.OK("probe:x", "ask", 0)
 	w.Advance(part.DeferTimeout - 1)
 	if len(heard) != 0 {
 		t.Errorf("replies before the deadline = %q, want none", heard)
 	}
 
 	w.Advance(1)
-	ann.OK("probe:x", "call twice", nil)
-	want := []string{`answered tag aborted {"message":"the game deferred the call and never replied"}`, `answered tag ok {"a":1}`}
+	ann.OK("probe:x", "ask", 2)
+	want := []string{"aborted: the game deferred the call and never replied", "1"}
 	if !slices.Equal(heard, want) {
 		t.Errorf("replies = %q, want %q", heard, want)
 	}
@@ -224,25 +214,24 @@ func TestCall_DeferredTimesOut(t *testing.T) {
 
 func TestTimers_FireInOrder(t *testing.T) {
 	var heard []string
-	g := players(nil)
-	g.PlayerParts = game.OutliveRoom
-	g.Player = playerKind(part.Capabilities{}, func() part.Player {
-		return hearing{&probe{call: func(_ *probe, c *part.Context, _ *part.Message) {
-			c.After("b", 2*time.Second)
-			c.After("a", time.Second)
-			c.After("never", time.Second)
-			c.Cancel("never")
-			c.After("b", 3*time.Second)
-			c.After("now", 0)
-		}}, func(c *part.Context, what string) {
-			heard = append(heard, what+" "+c.Now().Format("05"))
-			if what == "timer a" {
+	timer := func(name string) game.Handler[game.None, *game.PlayerContext] {
+		return game.OnTimer(name, func(_ *game.None, c *game.PlayerContext) {
+			heard = append(heard, "timer "+name+" "+c.Now().Format("05"))
+			if name == "a" {
 				c.After("a2", time.Second)
 			}
-		}}
+		})
+	}
+	set := onEvent("a", func(_ *game.None, c *game.PlayerContext) {
+		c.After("b", 2*time.Second)
+		c.After("a", time.Second)
+		c.After("never", time.Second)
+		c.Cancel("never")
+		c.After("b", 3*time.Second)
+		c.After("now", 0)
 	})
 
-	w := New(t, g)
+	w := New(t, players(set, timer("a"), timer("a2"), timer("b"), timer("never"), timer("now")))
 	w.Player("ann").OK("probe:x", "a", nil)
 	w.Advance(time.Minute)
 	if want := []string{"timer now 00", "timer a 01", "timer a2 02", "timer b 03"}; !slices.Equal(heard, want) {
@@ -250,35 +239,23 @@ func TestTimers_FireInOrder(t *testing.T) {
 	}
 }
 
-// guard counts the Downs that it gets.
-type guard struct{ probe }
-
-func (g *guard) Down(c *part.Context, d part.Down) {
-	g.n++
-	c.Changed()
-	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node+" "+string(d.Reason)).Int("n", g.n))
-}
-
 func TestMonitors(t *testing.T) {
-	var kept uint64
-	g := game.Game{Name: "probe", HasTopic: game.AnyTopic,
-		Player: playerKind(part.Capabilities{}, func() part.Player {
-			return &guard{probe{call: func(_ *probe, c *part.Context, m *part.Message) {
-				switch m.Event {
-				case "watch":
-					_, _ = c.Monitor(part.Address{Player: "bob"})
-					kept, _ = c.Monitor(part.Address{Player: "bob"})
-					_, _ = c.Monitor(part.Address{Player: "nobody"})
-					_, _ = c.MonitorNode("n1")
-					_, _ = c.MonitorWorker("n1", 1)
-					_, _ = c.MonitorWorker("n1", 2)
-				case "stop":
-					c.Demonitor(kept)
-				}
-			}}}
-		})}
+	w := New(t, players(
+		onEvent("hello", func(*uint64, *game.PlayerContext) {}),
+		onEvent("watch", func(kept *uint64, c *game.PlayerContext) {
+			_, _ = monitor.Watch(c, game.Address{Player: "bob"})
+			*kept, _ = monitor.Watch(c, game.Address{Player: "bob"})
+			_, _ = monitor.Watch(c, game.Address{Player: "nobody"})
+			_, _ = monitor.WatchNode(c, "n1")
+			_, _ = monitor.WatchWorker(c, "n1", 1)
+			_, _ = monitor.WatchWorker(c, "n1", 2)
+		}),
+		onEvent("stop", func(kept *uint64, c *game.PlayerContext) { monitor.Unwatch(c, *kept) }),
+		monitor.OnDown(func(_ *uint64, c *game.PlayerContext, d monitor.Down) {
+			c.Push("down", map[string]string{"of": d.Of.Player + d.Of.Topic + d.Node + " " + d.Reason})
+		}),
+	))
 
-	w := New(t, g)
 	ann := w.Player("ann")
 	bob := w.Player("bob")
 	bob.OK("probe:x", "hello", nil)
@@ -300,37 +277,28 @@ func TestMonitors(t *testing.T) {
 
 func TestTasks(t *testing.T) {
 	tries := 0
+	flaky := &game.Task[int, int]{Name: "flaky", MaxAttempts: 3, Backoff: time.Second, Run: func(_ context.Context, n int) (int, error) {
+		tries++
+		if tries < 3 {
+			return 0, errors.New("not yet")
+		}
+		return n, nil
+	}}
+	broken := &game.Task[int, int]{Name: "broken", Run: func(context.Context, int) (int, error) { panic("on purpose") }}
+
 	var heard []string
-	g := players(nil)
-	g.PlayerParts = game.OutliveRoom
-	g.Player = playerKind(part.Capabilities{}, func() part.Player {
-		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
-			if m.Event == "stop" {
-				c.StopTask("flaky")
-				return
-			}
-			if err := c.Go(m.Event, part.NewMap().Int("a", 1), m.Event); err != nil {
-				c.Fail(protocol.CodeNotFound, "%v", err)
-			}
-		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
-	})
-
-	tasks := map[string]*part.Task{
-		"flaky": {MaxAttempts: 3, Backoff: time.Second, Run: func(_ context.Context, arg part.Payload) (part.Payload, error) {
-			tries++
-			if tries < 3 {
-				return nil, errors.New("not yet")
-			}
-			return arg, nil
-		}},
-		"broken": {Run: func(context.Context, part.Payload) (part.Payload, error) { panic("on purpose") }},
+	hear := func(_ *game.None, _ *game.PlayerContext, _, n int, err error) {
+		heard = append(heard, describeOutcome(n, err))
 	}
+	w := New(t, players(
+		onEvent("flaky", func(_ *game.None, c *game.PlayerContext) { _ = flaky.Start(c, 1) }),
+		onEvent("broken", func(_ *game.None, c *game.PlayerContext) { _ = broken.Start(c, 1) }),
+		onEvent("stop", func(_ *game.None, c *game.PlayerContext) { flaky.Stop(c, 1) }),
+		game.OnResult(flaky, hear),
+		game.OnResult(broken, hear),
+	))
 
-	g.PlayerParts = game.OutliveRoom
-	g.Room = roomKind(part.Capabilities{Tasks: tasks}, func() part.Room { return part.Stateless{} })
-	w := New(t, g)
 	ann := w.Player("ann")
-	ann.Refused(protocol.CodeNotFound, "probe:x", "nothing", nil)
 	ann.OK("probe:x", "flaky", nil)
 	w.Advance(2999 * time.Millisecond)
 
@@ -340,7 +308,7 @@ func TestTasks(t *testing.T) {
 
 	w.Advance(time.Millisecond)
 	ann.OK("probe:x", "broken", nil)
-	want := []string{`answered flaky ok {"a":1}`, `answered broken internal {"message":"the task failed"}`}
+	want := []string{"1", "internal: the task failed"}
 	if !slices.Equal(heard, want) || w.Panics() != 1 {
 		t.Errorf("results = %q with %d panics, want %q with 1", heard, w.Panics(), want)
 	}
@@ -356,18 +324,14 @@ func TestTasks(t *testing.T) {
 }
 
 func TestExpiry(t *testing.T) {
-	g := game.Game{Name: "probe", Room: roomKind(part.Capabilities{}, func() part.Room {
-		return &probe{call: func(p *probe, c *part.Context, m *part.Message) {
-			p.n++
-			c.Changed()
-			c.Join()
-			c.ExpireAfter(time.Minute)
-			c.Reply(part.NewMap().Int("n", p.n))
-		}}
-	})}
+	w := New(t, game.Game{Name: "probe", Room: game.RoomOf(game.On("a", func(s *count, c *game.RoomContext, _ game.None) (count, error) {
+		s.N++
+		c.ExpireAfter(time.Minute)
+		return *s, nil
+	}, game.Anyone))})
 
-	w := New(t, g)
 	ann := w.Player("ann")
+	ann.OK("probe:x", "join", nil)
 	ann.OK("probe:x", "a", nil)
 	w.Advance(time.Minute - 1)
 
@@ -385,7 +349,7 @@ func TestExpiry(t *testing.T) {
 }
 
 func TestUnknownTopics(t *testing.T) {
-	ann := New(t, players(nil)).Player("ann")
+	ann := New(t, players[game.None]()).Player("ann")
 	for _, topic := range []string{"", "probe", "other:x", "probe:a b", ":x"} {
 		ann.Refused(protocol.CodeNotFound, topic, "x", nil)
 	}

@@ -6,21 +6,17 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/part"
+	"gamed/game/monitor"
 )
 
-// attentive is a room that notifies its members when another member disconnects or reconnects.
-type attentive struct{ part.Stateless }
-
-func (attentive) Call(c *part.Context, _ *part.Message) { c.Join() }
-func (attentive) Connected(c *part.Context, player string, isConnected bool) {
-	c.Broadcast(map[bool]string{false: "dropped", true: "resumed"}[isConnected], nil, part.Except(player))
-}
-func (attentive) Left(c *part.Context, player string) { c.Broadcast("left", nil, part.Except(player)) }
-
 func TestSockets(t *testing.T) {
-	w := New(t, game.Game{Name: "probe",
-		Room: roomKind(part.Capabilities{WatchesConnections: true}, func() part.Room { return attentive{} })})
+	w := New(t, game.Game{Name: "probe", Room: game.RoomOf(
+		game.OnConnection(func(_ *game.None, c *game.RoomContext, isConnected bool) {
+			c.Broadcast(map[bool]string{false: "dropped", true: "resumed"}[isConnected], nil, game.Except(c.Player()))
+		}),
+		game.OnLeave(func(_ *game.None, c *game.RoomContext) { c.Broadcast("left", nil, game.Except(c.Player())) }),
+	)})
+
 	ann := w.Player("ann")
 	bob := w.Player("bob")
 	ann.OK("probe:x", "join", nil)
@@ -41,13 +37,13 @@ func TestSockets(t *testing.T) {
 
 func TestFind(t *testing.T) {
 	var heard []string
-	g := players(nil)
-	g.PlayerParts = game.OutliveRoom
-	g.Player = playerKind(part.Capabilities{}, func() part.Player {
-		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) { c.Find(m.Event, m.Event) }},
-			func(_ *part.Context, what string) { heard = append(heard, what) }}
-	})
-	w := New(t, g)
+	w := New(t, players(
+		onEvent("bob", func(_ *game.None, c *game.PlayerContext) { monitor.Find(c, "bob") }),
+		monitor.OnFound(func(_ *game.None, _ *game.PlayerContext, player string, isConnected bool, err error) {
+			heard = append(heard, player+" "+describeOutcome(isConnected, err))
+		}),
+	))
+
 	ann := w.Player("ann")
 	bob := w.Player("bob")
 	ann.OK("probe:x", "bob", nil)
@@ -56,8 +52,7 @@ func TestFind(t *testing.T) {
 	bob.End()
 	ann.OK("probe:x", "bob", nil)
 
-	gone := `answered bob not_found {"message":"the player is not here"}`
-	if want := []string{`answered bob ok {"socket":true}`, `answered bob ok {"socket":false}`, gone}; !slices.Equal(heard, want) {
+	if want := []string{"bob true", "bob false", "bob not_found: the player is not here"}; !slices.Equal(heard, want) {
 		t.Errorf("results of Find = %q, want %q", heard, want)
 	}
 }

@@ -12,59 +12,54 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // gifts is a game in which every player and every room has coins and gives them to others.
-func gifts() part.Game {
-	return part.Game{Name: "gifts",
-		PlayerParts: part.OutliveRoom,
-		Player:      part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
-		Room:        part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
+func gifts() game.Game {
+	return game.Game{Name: "gifts", PlayerParts: game.OutliveRoom,
+		Player: game.PlayerOf(purseHandlers[*game.PlayerContext]("")...),
+		Room:   game.RoomOf(purseHandlers[*game.RoomContext]("room ")...)}
 }
 
-type purse struct {
-	part.NoHooks
-	coins int64
+type purse struct{ Coins int64 }
+
+type gift struct {
+	To game.Address
+	N  int64
 }
 
-func (p *purse) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, p.coins) }
-
-func (p *purse) Restore(b []byte) error {
-	return part.Payload(b).Decode(&p.coins)
+type deliverer interface {
+	game.AnyContext
+	Deliver(to game.Address, event game.AnyName, v any)
 }
 
-func (p *purse) Call(c *part.Context, m *part.Message) {
-	f := m.Payload.Fields()
-	if f.IntOr("room", 0) == 1 && c.Me.Player != "" {
-		c.Forward()
-		return
-	}
-
-	switch n := f.IntOr("n", 0); m.Event {
-	case "give":
-		p.coins -= n
-		c.Changed()
-		c.Deliver(part.Address{Player: f.Text("player"), Topic: f.Text("topic")}, "take", part.NewMap().Int("n", n))
-	case "take":
-		p.coins += n
-		c.Changed()
-		if n%5 == 0 {
-			c.Fail(protocol.CodeForbidden, "no fives")
-		}
-	}
-	c.Reply(part.NewMap().Int("coins", p.coins))
-}
-
-func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
-	if f := d.Payload.Fields(); d.Code != protocol.CodeOK {
-		p.coins += f.Int("n")
-		c.Changed()
+// purseHandlers returns the handlers of either part. The events of clients begin with the prefix.
+func purseHandlers[C deliverer](prefix string) []game.Handler[purse, C] {
+	return []game.Handler[purse, C]{
+		game.Read(prefix+"coins", func(p purse, _ C, _ game.None) (purse, error) { return p, nil }, game.Anyone),
+		game.On(prefix+"give", func(p *purse, c C, g gift) (purse, error) {
+			p.Coins -= g.N
+			c.Deliver(g.To, "take", g)
+			return *p, nil
+		}, game.Anyone),
+		game.OnDeliver("take", func(p *purse, _ C, g gift) error {
+			p.Coins += g.N
+			if g.N%5 == 0 {
+				return game.Refuse(protocol.CodeForbidden, "no fives")
+			}
+			return nil
+		}),
+		game.OnDelivered("take", func(p *purse, _ C, g gift, refused error) {
+			if refused != nil {
+				p.Coins += g.N
+			}
+		}),
 	}
 }
 
@@ -76,13 +71,13 @@ type fair struct {
 	wg      sync.WaitGroup
 
 	mu    sync.Mutex // guards the fields below
-	want  map[part.Address]int64
+	want  map[game.Address]int64
 	gifts int
 	errs  []error
 }
 
 func openFair(t *testing.T, players int, at ...*running) *fair {
-	f := &fair{t: t, stop: make(chan struct{}), want: map[part.Address]int64{}}
+	f := &fair{t: t, stop: make(chan struct{}), want: map[game.Address]int64{}}
 	for i := range players {
 		f.players = append(f.players, dial(t, fmt.Sprint("fair", i), at...))
 	}
@@ -110,11 +105,12 @@ func (f *fair) open() {
 // give makes a player, or a room, give coins to another one.
 func (f *fair) give(p *gambler, r *rand.Rand) {
 	topic := func() string { return fmt.Sprint("gifts:", r.IntN(3)) }
-	from := part.Address{Player: p.Player(), Topic: topic()}
-	to := part.Address{Player: f.players[r.IntN(len(f.players))].Player(),
+	from := game.Address{Player: p.Player(), Topic: topic()}
+	to := game.Address{Player: f.players[r.IntN(len(f.players))].Player(),
 		Topic: topic()}
-	room := int64(r.IntN(2))
-	if room == 1 {
+	event := "give"
+	if r.IntN(2) == 1 {
+		event = "room give"
 		from.Player = ""
 	}
 	if r.IntN(2) == 0 {
@@ -122,7 +118,7 @@ func (f *fair) give(p *gambler, r *rand.Rand) {
 	}
 
 	n := 1 + r.Int64N(9)
-	_, err := p.try(from.Topic, "give", part.NewMap().Int("n", n).Int("room", room).Text("player", to.Player).Text("topic", to.Topic))
+	_, err := p.try(from.Topic, event, gift{To: to, N: n})
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -152,17 +148,17 @@ func (f *fair) close(nodes []*running) {
 		f.t.Error(err)
 	}
 
-	got := map[part.Address]int64{}
+	got := map[game.Address]int64{}
 	deadline := time.Now().Add(20 * time.Second)
 	for who, want := range f.want {
 		for {
-			p, payload := f.players[0], part.NewMap()
+			p, event := f.players[0], "coins"
 			if who.Player == "" {
-				payload.Int("room", 1)
+				event = "room coins"
 			} else {
 				p = f.players[slices.IndexFunc(f.players, func(p *gambler) bool { return p.Player() == who.Player })]
 			}
-			fields := p.call(who.Topic, "coins", payload)
+			fields := p.call(who.Topic, event, nil)
 			got[who] = fields.Int("coins")
 			if got[who] == want || time.Now().After(deadline) {
 				break

@@ -23,7 +23,7 @@ import (
 )
 
 // startWith runs one node that also has these games.
-func startWith(t *testing.T, extra ...part.Game) *running {
+func startWith(t *testing.T, extra ...game.Game) *running {
 	t.Helper()
 	cfg := config.Default()
 	cfg.Node = "n1"
@@ -33,7 +33,7 @@ func startWith(t *testing.T, extra ...part.Game) *running {
 	cfg.Gossip = "127.0.0.1:0"
 	cfg.Admin = "127.0.0.1:0"
 
-	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), extra...), Version: "test",
+	n, err := New(Options{Config: cfg, Games: catalog.Of(games.With(extra...)...), Version: "test",
 		Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -73,48 +73,49 @@ func (c *caller) eventsUntil(last string) (events string) {
 	return events[1:]
 }
 
-// naive makes the typical mistakes of a game author. It counts the calls that were not rolled back.
-type naive struct {
-	part.NoHooks
-	calls int64
+type callCount struct{ Calls int }
+
+type replier interface {
+	game.AnyContext
+	Defer() game.Caller
+	Reply(caller game.Caller, v any, err error)
 }
 
-func (n *naive) Call(c *part.Context, m *part.Message) {
-	n.calls++
-	c.Changed()
-	push := c.Push
-	if c.Me.Player == "" {
-		push = func(event string, v any) { c.Broadcast(event, v) }
+// naive returns handlers that make the typical mistakes of a game author. They count the calls that were not rolled back.
+func naive[C replier](push func(c C, event string, v any)) []game.Handler[callCount, C] {
+	tiles := map[string][]int{"tiles": make([]int, 64*64)}
+	on := func(event string, f func(*callCount, C) (reply any, err error)) game.Handler[callCount, C] {
+		return game.On(event, func(s *callCount, c C, _ game.None) (game.Payload, error) {
+			s.Calls++
+			reply, err := f(s, c)
+			return game.Encode(reply), err
+		})
+	}
+	do := func(event string, f func(C)) game.Handler[callCount, C] {
+		return on(event, func(_ *callCount, c C) (any, error) {
+			f(c)
+			return nil, nil
+		})
 	}
 
-	switch tiles := part.NewMap().Raw("tiles", part.PayloadOf(make([]int64, 64*64))); m.Event {
-	case "join":
-		c.Join()
-	case "push tiles":
-		push("board", tiles)
-	case "push text":
-		push("text", part.NewMap().Text("text", strings.Repeat("x", 200_000)))
-	case "answer tiles":
-		c.Reply(tiles)
-	case "answer later":
-		c.ReplyTo(c.Defer(), tiles)
-	case "busy":
-		c.Fail(protocol.CodeBusy, "come again")
-	case "count":
-		v := part.NewMap().Int("calls", n.calls)
-		push("counted", v)
-		c.Reply(v.Bool("you", true))
+	return []game.Handler[callCount, C]{
+		do("push tiles", func(c C) { push(c, "board", tiles) }),
+		do("push text", func(c C) { push(c, "text", strings.Repeat("x", 200_000)) }),
+		do("answer later", func(c C) { c.Reply(c.Defer(), tiles, nil) }),
+		on("answer tiles", func(*callCount, C) (any, error) { return tiles, nil }),
+		on("busy", func(*callCount, C) (any, error) { return nil, game.Refuse(protocol.CodeBusy, "come again") }),
+		on("count", func(s *callCount, c C) (any, error) {
+			push(c, "counted", *s)
+			return *s, nil
+		}),
 	}
 }
-
-func (n *naive) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, n.calls) }
-func (n *naive) Restore(b []byte) error     { return part.Payload(b).Decode(&n.calls) }
 
 func TestGameErrors_HiddenFromClients(t *testing.T) {
-	n := startWith(t, part.Game{Name: "room",
-		Room: part.SingleKind(part.Capabilities{}, func() part.Room { return &naive{} })},
-		part.Game{Name: "part",
-			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &naive{calls: 1} })})
+	n := startWith(t,
+		game.Game{Name: "room", Room: game.RoomOf(naive(func(c *game.RoomContext, event string, v any) { c.Broadcast(event, v) })...)},
+		game.Game{Name: "part", Player: game.PlayerOf(naive(func(c *game.PlayerContext, event string, v any) { c.Push(event, v) })...)})
+
 	for _, topic := range []string{"room:", "part:"} {
 		ann := &caller{raw: rawDial(t, n, wire.Hello{Name: topic[:4]})}
 		if topic == "room:" && !ann.want(protocol.CodeOK, topic, "join", nil).Has("offset") {
@@ -124,8 +125,8 @@ func TestGameErrors_HiddenFromClients(t *testing.T) {
 			ann.want(protocol.CodeInvalid, topic, event, nil)
 		}
 		ann.want(protocol.CodeBusy, topic, "busy", nil)
-		if calls := ann.want(protocol.CodeOK, topic, "count", nil).Int("calls"); calls != 2 {
-			t.Errorf("%s counts %d calls, want 2", topic, calls)
+		if calls := ann.want(protocol.CodeOK, topic, "count", nil).Int("calls"); calls != 1 {
+			t.Errorf("%s counts %d calls, want 1", topic, calls)
 		}
 		if got := ann.eventsUntil("counted"); got != "counted" || ann.pushes[0].Offset != 1 {
 			t.Errorf("%s: pushed events = %q, want only counted, at offset 1", topic, got)
@@ -154,7 +155,7 @@ func TestRoom_PushesAndSharesOnlyToRecipients(t *testing.T) {
 				return game.None{}, nil
 			}))}
 
-	n := startWith(t, catalog.Of(teams)...)
+	n := startWith(t, teams)
 	players := map[string]*caller{}
 	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
 		players[name] = &caller{raw: rawDial(t, n, wire.Hello{Name: name})}

@@ -9,73 +9,61 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
+	"gamed/game/monitor"
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/testkit"
-	"gamed/internal/wire"
-	"gamed/protocol"
 )
 
-// monitorGame is a game whose players and rooms monitor others, and push each Down notification.
-func monitorGame() part.Game {
-	return part.Game{Name: "watcher",
-		PlayerParts: part.OutliveRoom,
-		Player:      part.SingleKind(part.Capabilities{Tasks: monitorGameTasks}, func() part.Player { return &lookout{} }),
-		Room:        part.SingleKind(part.Capabilities{Tasks: monitorGameTasks}, func() part.Room { return &lookout{} })}
+// monitorGame is a game whose players monitor others and run tasks. It pushes each Down notification, and each result.
+func monitorGame() game.Game {
+	type ctx = *game.PlayerContext
+	handlers := append(taskHandlers(),
+		onCommand("watch", func(c ctx, in command) error {
+			_, err := monitor.Watch(c, game.Address{Player: in.Player})
+			return err
+		}),
+		onCommand("worker", func(c ctx, in command) error {
+			_, err := monitor.WatchWorker(c, in.Node, in.Worker)
+			return err
+		}),
+		onCommand("find", func(c ctx, in command) error {
+			monitor.Find(c, in.Player)
+			return nil
+		}),
+		onCommand("boom", func(ctx, command) error { panic("boom") }),
+		game.OnAsk("boom", func(lookout, ctx, game.None) (game.None, error) { panic("boom") }),
+		game.Read("where", func(_ lookout, c ctx, in command) (command, error) {
+			return command{Node: monitor.Locate(c, game.Address{Player: in.Player})}, nil
+		}),
+		monitor.OnFound(func(_ *lookout, c ctx, player string, _ bool, err error) { pushDone(c, player, err) }),
+		monitor.OnDown((*lookout).pushDown),
+	)
+	return game.Game{Name: "watcher", Player: game.PlayerOf(handlers...)}
 }
 
-type lookout struct {
-	part.NoHooks
-	heard int64
+// lookout counts the Down notifications.
+type lookout struct{ Heard int }
+
+// command is the payload of the events of monitorGame.
+type command struct {
+	Player, Node string `msgpack:",optional"`
+	Worker       int    `msgpack:",optional"`
 }
 
-func (l *lookout) Call(c *part.Context, m *part.Message) {
-	f := m.Payload.Fields()
-	var err error
-	switch m.Event {
-	case "watch":
-		_, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
-	case "worker":
-		_, err = c.MonitorWorker(f.Text("node"), int(f.Int("worker")))
-	case "join", "leave":
-		if c.Me.Player != "" {
-			c.Forward()
-		} else if m.Event == "join" {
-			c.Join()
-		} else {
-			c.Leave(m.From.Player)
-		}
-	case "boom":
-		panic("boom")
-	case "where":
-		node, here := c.Cluster.Where(part.Address{Player: f.Text("player")})
-		c.Reply(part.NewMap().Text("node", node).Bool("here", here))
-	case "find":
-		c.Find(f.Text("player"), f.Text("player"))
-	case "quick", "once", "surely":
-		err = c.Go(m.Event, nil, m.Event)
-	}
-
-	if err != nil {
-		c.Fail(protocol.CodeBusy, "%v", err)
-	}
+func onCommand(event string, f func(*game.PlayerContext, command) error) game.Handler[lookout, *game.PlayerContext] {
+	return game.On(event, func(_ *lookout, c *game.PlayerContext, in command) (game.None, error) { return game.None{}, f(c, in) })
 }
 
-func (l *lookout) Down(c *part.Context, d part.Down) {
-	l.heard++
-	c.Changed()
+func (l *lookout) pushDown(c *game.PlayerContext, d monitor.Down) {
+	l.Heard++
 	if d.Worker != 0 {
 		d.Node += "/" + strconv.Itoa(d.Worker)
 	}
-	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
-}
-
-func (l *lookout) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, l.heard) }
-
-func (l *lookout) Restore(b []byte) error {
-	return part.Payload(b).Decode(&l.heard)
+	c.Push("down", map[string]string{"of": d.Of.Player + d.Node, "reason": d.Reason})
 }
 
 // downs returns the Down notifications that the player has received so far, sorted.
@@ -219,8 +207,8 @@ func TestEntity_Location(t *testing.T) {
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[1])
 	for _, n := range nodes {
 		f := ann.call("watcher:", "where", part.NewMap().Text("player", named(t, playerKey, n, nil)))
-		if f.Text("node") != n.name || f.Bool("here") != (n == nodes[0]) {
-			t.Errorf("Where for a player on %s = %s, %v, want that node and %v", n.name, f.Text("node"), f.Bool("here"), n == nodes[0])
+		if f.Text("node") != n.name {
+			t.Errorf("Locate for a player on %s = %s, want that node", n.name, f.Text("node"))
 		}
 	}
 }

@@ -6,41 +6,24 @@ import (
 	"slices"
 	"testing"
 
-	"gamed/internal/part"
+	"gamed/game"
 	"gamed/internal/testkit"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
 // vigil is a game whose rooms broadcast their members' connection events.
-func vigil() part.Game {
-	return part.Game{Name: "vigil",
-		PlayerParts: part.OutliveRoom,
-		Player:      part.SingleKind(part.Capabilities{}, func() part.Player { return sentry{} }),
-		Room:        part.SingleKind(part.Capabilities{WatchesConnections: true}, func() part.Room { return sentry{} })}
-}
-
-type sentry struct{ part.Stateless }
-
-func (sentry) Call(c *part.Context, _ *part.Message) {
-	if c.Me.Player != "" {
-		c.Forward()
-	} else {
-		c.Join()
+func vigil() game.Game {
+	tell := func(c *game.RoomContext, what string) {
+		c.Broadcast("heard", map[string]string{"what": what + " " + c.Player()}, game.Except(""))
 	}
+	return game.Game{Name: "vigil", Room: game.RoomOf(
+		game.OnConnection(func(_ *game.None, c *game.RoomContext, isConnected bool) {
+			tell(c, map[bool]string{false: "dropped", true: "resumed"}[isConnected])
+		}),
+		game.OnLeave(func(_ *game.None, c *game.RoomContext) { tell(c, "left") }),
+	)}
 }
-
-func (s sentry) tell(c *part.Context, what, player string) {
-	if c.Me.Player == "" {
-		c.Broadcast("heard", part.NewMap().Text("what", what+" "+player), part.Except(""))
-	}
-}
-
-func (s sentry) Connected(c *part.Context, player string, isConnected bool) {
-	s.tell(c, map[bool]string{false: "dropped", true: "resumed"}[isConnected], player)
-}
-
-func (s sentry) Left(c *part.Context, player string) { s.tell(c, "left", player) }
 
 // A socket closes. Then the room's owner dies, and then the player's owner. The client resumes on another
 // node and sends BYE. The room is notified of each event once, and in order.

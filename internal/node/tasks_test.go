@@ -4,13 +4,14 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"gamed/internal/part"
+	"gamed/game"
 	"gamed/internal/testkit"
 	"gamed/protocol"
 )
@@ -30,26 +31,37 @@ func newWaiting() *waiting {
 	return w
 }
 
-func waitFor(ctx context.Context, _ part.Payload) (part.Payload, error) {
+func waitFor(ctx context.Context, none game.None) (game.None, error) {
 	w := waits.Load()
 	w.begun.Add(1)
 	select {
 	case <-w.release:
-		return nil, nil
+		return none, nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return none, ctx.Err()
 	}
 }
 
-var monitorGameTasks = map[string]*part.Task{
-	"quick":  {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
-	"once":   {Run: waitFor, Timeout: time.Minute},
-	"surely": {Run: waitFor, Timeout: time.Minute, RestartOnFailover: true},
+// taskHandlers returns an event that starts each task, and the handler that pushes its outcome.
+func taskHandlers() (handlers []game.Handler[lookout, *game.PlayerContext]) {
+	for _, task := range []*game.Task[game.None, game.None]{
+		{Name: "quick", Run: func(_ context.Context, none game.None) (game.None, error) { return none, nil }},
+		{Name: "once", Run: waitFor, Timeout: time.Minute},
+		{Name: "surely", Run: waitFor, Timeout: time.Minute, RestartOnFailover: true},
+	} {
+		handlers = append(handlers,
+			onCommand(task.Name, func(c *game.PlayerContext, _ command) error { return task.Start(c, game.None{}) }),
+			game.OnResult(task, func(_ *lookout, c *game.PlayerContext, _, _ game.None, err error) { pushDone(c, task.Name, err) }))
+	}
+	return handlers
 }
 
-// Answered reports the outcome of a task.
-func (l *lookout) Answered(c *part.Context, tag string, status protocol.Code, _ part.Payload) {
-	c.Push("done", part.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
+func pushDone(c *game.PlayerContext, what string, err error) {
+	code := protocol.CodeOK
+	if refusal, ok := errors.AsType[*game.Refusal](err); ok {
+		code = refusal.Code
+	}
+	c.Push("done", map[string]string{"what": fmt.Sprint(what, " ", code)})
 }
 
 // done returns the outcomes of tasks so far, sorted.

@@ -1,11 +1,14 @@
 package player
 
 import (
+	"bytes"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"gamed/game"
+	gamemonitor "gamed/game/monitor"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -16,45 +19,49 @@ import (
 	"gamed/protocol"
 )
 
-// warden monitors the addresses that it is given, and pushes each Down notification.
-type warden struct {
-	part.Stateless
-	refuse *atomic.Bool
-}
-
-func (d *warden) Call(c *part.Context, m *part.Message) {
-	f := m.Payload.Fields()
-	var ref uint64
-	var err error
-	switch m.Event {
-	case "watch":
-		ref, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
-	case "node":
-		ref, err = c.MonitorNode(f.Text("node"))
-	case "many":
-		for range part.MaxMonitors + 1 {
-			_, err = c.Monitor(part.Address{Player: "bob"})
-		}
-	case "stop":
-		c.Demonitor(uint64(f.Int("ref")))
-	case "boom":
-		_, _ = c.Monitor(part.Address{Player: "bob"})
-		panic("boom")
+// wardenGame monitors the addresses that it is given, and pushes each Down notification. While refuse is set, that handler panics.
+func wardenGame(refuse *atomic.Bool) game.Game {
+	type order struct {
+		Player, Topic, Node string `msgpack:",optional"`
+		Ref                 uint64 `msgpack:",optional"`
+	}
+	type ctx = *game.PlayerContext
+	on := func(event string, f func(ctx, order) (uint64, error)) game.Handler[game.None, ctx] {
+		return game.On(event, func(_ *game.None, c ctx, in order) (uint64, error) { return f(c, in) })
 	}
 
-	if err != nil {
-		c.Fail(protocol.CodeConflict, "%v", err) // with busy, the monitors before this one would be undone
-		return
-	}
-	c.Reply(part.NewMap().Int("ref", int64(ref)))
+	return game.Game{Name: "warden", Player: game.PlayerOf(
+		on("watch", func(c ctx, in order) (uint64, error) {
+			return gamemonitor.Watch(c, game.Address{Player: in.Player, Topic: in.Topic})
+		}),
+		on("node", func(c ctx, in order) (uint64, error) { return gamemonitor.WatchNode(c, in.Node) }),
+		on("many", func(c ctx, _ order) (accepted uint64, _ error) {
+			for range maxMonitors + 1 {
+				if _, err := gamemonitor.Watch(c, game.Address{Player: "bob"}); err == nil {
+					accepted++
+				}
+			}
+			return accepted, nil
+		}),
+		on("stop", func(c ctx, in order) (uint64, error) {
+			gamemonitor.Unwatch(c, in.Ref)
+			return 0, nil
+		}),
+		on("boom", func(c ctx, _ order) (uint64, error) {
+			_, _ = gamemonitor.Watch(c, game.Address{Player: "bob"})
+			panic("boom")
+		}),
+		gamemonitor.OnDown(func(_ *game.None, c ctx, d gamemonitor.Down) {
+			c.Push("down", map[string]string{"of": d.Of.Player + d.Of.Topic + d.Node, "reason": d.Reason})
+			if refuse.Load() {
+				panic("not now")
+			}
+		}),
+	)}
 }
 
-func (d *warden) Down(c *part.Context, x part.Down) {
-	c.Push("down", part.NewMap().Int("ref", int64(x.Ref)).Text("of", x.Of.Player+x.Of.Topic+x.Node).Text("reason", string(x.Reason)))
-	if d.refuse.Load() {
-		panic("not now")
-	}
-}
+// maxMonitors is the limit that monitor.Watch documents.
+const maxMonitors = 1024
 
 // downs returns the Down notifications that a connection received, as "target reason".
 func (h heard) downs() (out []string) {
@@ -161,14 +168,14 @@ func TestMonitor_RetriesWithoutReply(t *testing.T) {
 	})
 }
 
-func TestDemonitor_StopsNotifications(t *testing.T) {
+func TestUnwatch_StopsNotifications(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.Post(down(bob, 7, ""))
 		r.call(1, 2, "warden:", "stop", part.NewMap().Int("ref", int64(bob.Ref)).Payload())
 		if list := r.asked(); len(list) != 1 || !list[0].IsOver {
-			t.Errorf("watches after Demonitor = %+v, want one with IsOver", list)
+			t.Errorf("watches after Unwatch = %+v, want one with IsOver", list)
 		}
 		r.Post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs())
@@ -256,14 +263,14 @@ func TestMonitor_BoundedAndRolledBackOnPanic(t *testing.T) {
 		if list := r.asked(); len(list) > 0 {
 			t.Fatalf("watches of a handler that panicked = %+v, want none", list)
 		}
-		if re := r.call(1, 2, "warden:", "many", nil); re.Status != protocol.CodeConflict {
-			t.Fatalf("status of MaxMonitors+1 monitors = %s, want conflict", re.Status)
+		if re := r.call(1, 2, "warden:", "many", nil); !bytes.Equal(re.Payload, game.Encode(maxMonitors)) {
+			t.Fatalf("accepted monitors = %s % x, want %d", re.Status, re.Payload, maxMonitors)
 		}
-		if n := len(r.asked()); n != part.MaxMonitors {
-			t.Fatalf("monitors = %d, want MaxMonitors", n)
+		if n := len(r.asked()); n != maxMonitors {
+			t.Fatalf("monitors = %d, want %d", n, maxMonitors)
 		}
-		if re := r.call(1, 3, "warden:", "watch", part.NewMap().Text("player", "bob").Payload()); re.Status != protocol.CodeConflict {
-			t.Fatalf("status of a further watch = %s, want conflict", re.Status)
+		if re := r.call(1, 3, "warden:", "watch", part.NewMap().Text("player", "bob").Payload()); re.Status != protocol.CodeInvalid {
+			t.Fatalf("status of a further watch = %s, want invalid", re.Status)
 		}
 	})
 }

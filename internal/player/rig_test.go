@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"gamed/internal/cli/catalog"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -47,7 +48,7 @@ type rig struct {
 	split   atomic.Bool // the cluster is degraded
 	refuse  atomic.Bool // makes the warden's Down handler panic
 
-	work func(ctx context.Context, arg part.Payload) (part.Payload, error) // the function of all tasks
+	work func(context.Context) error // the function of all tasks
 }
 
 type sent = entitytest.Sent
@@ -70,16 +71,11 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 	r.local = NewLocal(r.tallies)
 
 	games := map[string]*part.Game{}
-	for _, g := range testGames() {
+	for _, g := range append(testGames(), catalog.Of(wardenGame(&r.refuse), workerGame(r))...) {
 		games[g.Name] = &g
 	}
 
-	games["warden"] = &part.Game{Name: "warden",
-		Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &warden{refuse: &r.refuse} })}
-	r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }
-	known := taskGames(r)
-	games["worker"] = &part.Game{Name: "worker",
-		Player: part.SingleKind(part.Capabilities{Tasks: known}, func() part.Player { return &tasker{} })}
+	r.work = func(context.Context) error { return nil }
 
 	r.Harness = entitytest.New(t, entitytest.Options{
 		Key:       ann,

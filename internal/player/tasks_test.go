@@ -1,6 +1,7 @@
 package player
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/game"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -17,41 +19,46 @@ import (
 	"gamed/protocol"
 )
 
-// taskGames returns tasks that run the harness's function.
-func taskGames(r *rig) map[string]*part.Task {
-	run := func(ctx context.Context, arg part.Payload) (part.Payload, error) { return r.work(ctx, arg) }
-	return map[string]*part.Task{
-		"once":   {Run: run, Timeout: time.Second},
-		"thrice": {Run: run, MaxAttempts: 3, Backoff: time.Second, Timeout: time.Second},
-		"slowly": {Run: run, PerSecond: 10},
-		"surely": {Run: run, RestartOnFailover: true, Timeout: time.Minute},
-		"long":   {Run: run, Timeout: time.Minute},
-	}
-}
-
-// tasker starts tasks, and pushes their results.
-type tasker struct{ part.Stateless }
-
-func (d *tasker) Call(c *part.Context, m *part.Message) {
-	f := m.Payload.Fields()
-	if m.Event == "stop" {
-		c.StopTask(f.Text("tag"))
-		return
+// workerGame has an event for each task. It starts the harness's function, and pushes the results.
+func workerGame(r *rig) game.Game {
+	type ctx = *game.PlayerContext
+	type order struct {
+		Times int  `msgpack:",optional"`
+		Boom  bool `msgpack:",optional"`
 	}
 
-	for i := range max(f.IntOr("times", 1), 1) {
-		if err := c.Go(m.Event, part.NewMap().Int("n", i), fmt.Sprint(m.Event, i)); err != nil {
-			c.Fail(protocol.CodeBusy, "%v", err)
+	var handlers []game.Handler[game.None, ctx]
+	for _, task := range []*game.Task[int, game.None]{
+		{Name: "once", Timeout: time.Second},
+		{Name: "thrice", MaxAttempts: 3, Backoff: time.Second, Timeout: time.Second},
+		{Name: "slowly", PerSecond: 10},
+		{Name: "surely", RestartOnFailover: true, Timeout: time.Minute},
+		{Name: "long", Timeout: time.Minute},
+	} {
+		task.Run = func(ctx context.Context, _ int) (game.None, error) { return game.None{}, r.work(ctx) }
+		start := func(_ *game.None, c ctx, in order) (none game.None, err error) {
+			for i := range max(in.Times, 1) {
+				err = cmp.Or(err, task.Start(c, i))
+			}
+			if in.Boom {
+				panic("boom")
+			}
+			return none, err
 		}
+		stop := func(_ *game.None, c ctx, _ game.None) (game.None, error) {
+			task.Stop(c, 0)
+			return game.None{}, nil
+		}
+		pushResult := func(_ *game.None, c ctx, i int, _ game.None, err error) {
+			code := protocol.CodeOK
+			if refusal, ok := errors.AsType[*game.Refusal](err); ok {
+				code = refusal.Code
+			}
+			c.Push("done", map[string]string{"what": fmt.Sprintf("%s%d %s", task.Name, i, code)})
+		}
+		handlers = append(handlers, game.On(task.Name, start), game.On("stop "+task.Name, stop), game.OnResult(task, pushResult))
 	}
-
-	if f.Bool("boom") {
-		panic("boom")
-	}
-}
-
-func (d *tasker) Answered(c *part.Context, tag string, status protocol.Code, p part.Payload) {
-	c.Push("done", part.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
+	return game.Game{Name: "worker", Player: game.PlayerOf(handlers...)}
 }
 
 // done returns the task results that a connection received.
@@ -75,10 +82,9 @@ func TestTask_ReturnsResult(t *testing.T) {
 		r.hello(1, "")
 		var fail error
 		var begun atomic.Int64
-		r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) {
+		r.work = func(context.Context) error {
 			begun.Add(1)
-			f := arg.Fields()
-			return part.NewMap().Int("n", f.Int("n")).Payload(), fail
+			return fail
 		}
 
 		wantDowns(t, r.begin(1, "once", 1), "once0 ok")
@@ -98,9 +104,6 @@ func TestTask_ReturnsResult(t *testing.T) {
 		if begun.Load() != 3 {
 			t.Errorf("attempts = %d, want 3", begun.Load())
 		}
-		if re := r.call(1, 4, "worker:", "nothing", nil); re.Status != protocol.CodeBusy {
-			t.Errorf("status of an unknown task = %s, want busy", re.Status)
-		}
 		if re := r.call(1, 5, "worker:", "once", part.NewMap().Bool("boom", true).Payload()); re.Status != protocol.CodeInternal ||
 			begun.Load() != 3 {
 			t.Errorf("after a handler panic: status = %s, attempts = %d, want internal and still 3", re.Status, begun.Load())
@@ -111,12 +114,12 @@ func TestTask_ReturnsResult(t *testing.T) {
 func TestTask_PanicOrHangIsIsolated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.work = func(context.Context, part.Payload) (part.Payload, error) { panic("boom") }
+		r.work = func(context.Context) error { panic("boom") }
 		wantDowns(t, r.begin(1, "thrice", 1), "thrice0 internal")
-		if len(r.DeadLetters) != 1 || r.DeadLetters[0].What != "task worker: thrice" {
+		if len(r.DeadLetters) != 1 || r.DeadLetters[0].What != "task worker: player/thrice" {
 			t.Errorf("dead letters = %+v, want one for the task thrice", r.DeadLetters)
 		}
-		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }
+		r.work = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 		r.call(1, 2, "worker:", "once", nil)
 		time.Sleep(time.Second)
 		wantDowns(t, r.conn(1).done(), "once0 unavailable")
@@ -130,10 +133,10 @@ func TestTask_BoundedAndRateLimited(t *testing.T) {
 		most := 0
 
 		var begun atomic.Int64
-		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
+		r.work = func(ctx context.Context) error {
 			running <- struct{}{}
 			<-ctx.Done()
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
 
 		busy := r.begin(1, "long", tasks.MaxWaiting/2+100) // one entity gets half of the queue
@@ -147,7 +150,7 @@ func TestTask_BoundedAndRateLimited(t *testing.T) {
 
 		r.Deps.Tasks.Cancel(ann)
 		synctest.Wait()
-		r.work = func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
+		r.work = func(context.Context) error { begun.Add(1); return nil }
 		got := r.begin(3, "slowly", 30)
 		time.Sleep(950 * time.Millisecond)
 		synctest.Wait()
@@ -169,14 +172,14 @@ func TestTask_CanceledByPart(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var ended atomic.Int64
-		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
+		r.work = func(ctx context.Context) error {
 			<-ctx.Done()
 			ended.Add(1)
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
 
 		r.begin(1, "surely", 2)
-		r.call(1, 2, "worker:", "stop", part.NewMap().Text("tag", "surely0").Payload())
+		r.call(1, 2, "worker:", "stop surely", nil)
 		synctest.Wait()
 		if ended.Load() != 1 {
 			t.Errorf("canceled tasks = %d, want 1", ended.Load())
@@ -195,11 +198,11 @@ func TestTask_AfterOwnerChange(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var ended, begun atomic.Int64
-		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
+		r.work = func(ctx context.Context) error {
 			begun.Add(1)
 			<-ctx.Done()
 			ended.Add(1)
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
 
 		r.call(1, 1, "worker:", "long", nil)

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
+	"gamed/game/monitor"
 	"gamed/games"
 	"gamed/internal/admin"
 	"gamed/internal/base/wait"
@@ -25,7 +27,6 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/tier"
-	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -33,65 +34,48 @@ import (
 // notifications that they receive.
 func serveMonitorGame() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
-		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame, mineGame)...), part.Game{Name: "watcher",
-			PlayerParts: part.OutliveRoom,
-			Player:      part.SingleKind(part.Capabilities{}, func() part.Player { return &lookout{} }),
-			Room:        part.SingleKind(part.Capabilities{}, func() part.Room { return &lookout{} })})
+		all := catalog.Of(games.With(tillGame, arenaGame, seasonGame, mineGame, watcherGame)...)
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }
 
+var watcherGame = game.Game{Name: "watcher", PlayerParts: game.OutliveRoom, Room: game.RoomOf[game.None](), Player: game.PlayerOf(
+	game.On("watch", func(_ *lookout, c *game.PlayerContext, in watchTarget) (uint64, error) {
+		return monitor.Watch(c, game.Address{Player: in.Player, Topic: in.Topic})
+	}),
+	game.On("node", func(_ *lookout, c *game.PlayerContext, in watchTarget) (uint64, error) {
+		return monitor.WatchNode(c, in.Node)
+	}),
+	game.On("panic", func(*lookout, *game.PlayerContext, game.None) (game.None, error) { panic("meant") }),
+	game.On("block", (*lookout).block),
+	monitor.OnDown((*lookout).pushDown),
+)}
+
 // lookout counts the Downs that it gets.
-type lookout struct {
-	part.NoHooks
-	heard int64
+type lookout struct{ Heard int }
+
+type watchTarget struct {
+	Player, Topic, Node string `msgpack:",optional"`
 }
 
-// Call implements part.Player and part.Room.
-func (l *lookout) Call(c *part.Context, m *part.Message) {
-	f := m.Payload.Fields()
-	var err error
-	switch m.Event {
-	case "watch":
-		_, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
-	case "node":
-		_, err = c.MonitorNode(f.Text("node"))
-	case "join", "leave":
-		if c.Me.Player != "" {
-			c.Forward()
-		} else if m.Event == "join" {
-			c.Join()
-		} else {
-			c.Leave(m.From.Player)
-		}
-	case "panic":
-		panic("meant")
-	case "block":
-		time.Sleep(time.Duration(f.Int("ms")) * time.Millisecond)
-		for _, err := os.Stat(f.Text("while")); err == nil; _, err = os.Stat(f.Text("while")) {
-			slog.Info("blocked by a file")
-			time.Sleep(100 * time.Millisecond)
-		}
+// blockage says how long a handler blocks: for a time, and then while a file exists.
+type blockage struct {
+	MS    int    `msgpack:",optional"`
+	While string `msgpack:",optional"`
+}
+
+func (*lookout) block(_ *game.PlayerContext, in blockage) (game.None, error) {
+	time.Sleep(time.Duration(in.MS) * time.Millisecond)
+	for _, err := os.Stat(in.While); err == nil; _, err = os.Stat(in.While) {
+		slog.Info("blocked by a file")
+		time.Sleep(100 * time.Millisecond)
 	}
-
-	if err != nil {
-		c.Fail(protocol.CodeBusy, "%v", err)
-	}
+	return game.None{}, nil
 }
 
-// Down implements part.Part.
-func (l *lookout) Down(c *part.Context, d part.Down) {
-	l.heard++
-	c.Changed()
-	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
-}
-
-// Snapshot implements part.Part.
-func (l *lookout) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, l.heard) }
-
-// Restore implements part.Part.
-func (l *lookout) Restore(b []byte) error {
-	return part.Payload(b).Decode(&l.heard)
+func (l *lookout) pushDown(c *game.PlayerContext, d monitor.Down) {
+	l.Heard++
+	c.Push("down", map[string]any{"of": d.Of.Player + d.Of.Topic + d.Node, "reason": d.Reason, "n": l.Heard})
 }
 
 // startMonitorGame starts a cluster that has the game watcher.

@@ -8,11 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/games"
 	"gamed/internal/cli"
 	"gamed/internal/cli/catalog"
-	"gamed/internal/part"
-	"gamed/internal/wire"
 )
 
 // faultyVariable is an environment variable. With it this test binary runs as gamed, with two more games: one whose handlers panic and
@@ -22,10 +21,7 @@ const faultyVariable = "HOSTILE_FAULTY"
 // serveFaulty runs gamed if the variable is set.
 func serveFaulty() {
 	if os.Getenv(faultyVariable) != "" {
-		all := append(catalog.Of(games.All()...), part.Game{Name: "faulty",
-			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &faulty{} })},
-			part.Game{Name: "pulse",
-				Room: part.SingleKind(part.Capabilities{}, func() part.Room { return &pulse{} })})
+		all := catalog.Of(games.With(faultyGame, pulseGame)...)
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }
@@ -41,39 +37,30 @@ func startFaulty(t testing.TB, args ...string) *node {
 	return n
 }
 
-// faulty is a player part that counts. Its handlers can fail in all ways.
-type faulty struct {
-	part.NoHooks
-	n int64
-}
-
-// Call implements part.Player.
-func (f *faulty) Call(c *part.Context, m *part.Message) {
-	f.n++
-	switch m.Event {
-	case "panic":
+var faultyGame = game.Game{Name: "faulty", Player: game.PlayerOf(
+	game.On("count", (*faulty).count),
+	game.On("panic", func(f *faulty, _ *game.PlayerContext, _ game.None) (faulty, error) {
+		f.N++
 		panic("meant")
-	case "block":
-		f := m.Payload.Fields()
-		blockHere(time.Duration(f.Int("ms")) * time.Millisecond)
-	case "alarm":
+	}),
+	game.On("block", func(f *faulty, c *game.PlayerContext, in struct{ MS int }) (faulty, error) {
+		blockHere(time.Duration(in.MS) * time.Millisecond)
+		return f.count(c, game.None{})
+	}),
+	game.On("alarm", func(f *faulty, c *game.PlayerContext, none game.None) (faulty, error) {
 		c.After("alarm", time.Millisecond)
-	}
+		return f.count(c, none)
+	}),
+	game.OnTimer("alarm", func(*faulty, *game.PlayerContext) { panic("alarm") }),
+)}
 
-	c.Changed()
-	c.Reply(part.NewMap().Int("n", f.n))
+// faulty is a player part that counts its calls. Its handlers can fail in all ways.
+type faulty struct{ N int64 }
+
+func (f *faulty) count(*game.PlayerContext, game.None) (faulty, error) {
+	f.N++
+	return *f, nil
 }
 
 // blockHere has its own name so that the test can find it in the logged stack.
 func blockHere(d time.Duration) { time.Sleep(d) }
-
-// Timer implements part.Part.
-func (f *faulty) Timer(*part.Context, string) { panic("alarm") }
-
-// Snapshot implements part.Part.
-func (f *faulty) Snapshot(dst []byte) []byte { return wire.AppendInt(dst, f.n) }
-
-// Restore implements part.Part.
-func (f *faulty) Restore(b []byte) error {
-	return part.Payload(b).Decode(&f.n)
-}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
@@ -21,28 +22,24 @@ import (
 )
 
 // pulse is a room that sends, for each chat message, two values of which only the newest counts, and one tick that may be dropped.
-type pulse struct {
-	part.Stateless
-	n int64
-}
+type pulse struct{ N int64 }
 
-// Call implements part.Room.
-func (r *pulse) Call(c *part.Context, m *part.Message) {
-	switch m.Event {
-	case "join":
-		c.Join()
-		c.Reply(part.NewMap().Int("offset", int64(c.StreamOffset())))
-	case "say":
-		r.n++
-		f := m.Payload.Fields()
-		pad := strings.Repeat("x", 2000)
-		c.Broadcast("said", part.NewMap().Text("from", m.From.Player).Text("text", f.Text("text")))
-		for _, key := range []string{"here", "there"} {
-			c.Broadcast("at", part.NewMap().Text("key", key).Int("n", r.n).Text("pad", pad), part.Latest(key))
-		}
-		c.Broadcast("tick", part.NewMap().Int("n", r.n).Text("pad", pad), part.Droppable(), part.Except(""))
-		c.Reply(part.NewMap().Int("n", r.n))
+var pulseGame = game.Game{Name: "pulse", Room: game.RoomOf(game.On("say", (*pulse).say))}
+
+func (r *pulse) say(c *game.RoomContext, in struct{ Text string }) (pulse, error) {
+	type value struct {
+		Key, Pad string
+		N        int64
 	}
+
+	r.N++
+	pad := strings.Repeat("x", 2000)
+	c.Broadcast("said", map[string]string{"from": c.Player(), "text": in.Text})
+	for _, key := range []string{"here", "there"} {
+		c.Broadcast("at", value{Key: key, Pad: pad, N: r.N}, game.Latest(key))
+	}
+	c.Broadcast("tick", value{Pad: pad, N: r.N}, game.Droppable())
+	return *r, nil
 }
 
 func dropped(reason string) string { return `gamed_listener_dropped_total{reason="` + reason + `"}` }
