@@ -1,8 +1,10 @@
 package game
 
 import (
+	"slices"
 	"time"
 
+	"gamed/internal/part"
 	"gamed/internal/part/typed"
 )
 
@@ -15,14 +17,24 @@ import (
 // AfterPlay panics if the room has no [OnTimer] of this name.
 func (c *RoomContext) AfterPlay(name string, d time.Duration) {
 	typed.RequireHandler(c, "game.OnTimer", name)
-	c.raw().AfterPlay(name, d)
+	c.raw().AddEffect(part.Effect{Kind: part.EffectPlayTimer, Name: name, After: d})
 }
 
 // PlayTimeLeft returns the play time until a timer of [RoomContext.AfterPlay] fires. It returns 0 if the timer is due or not set.
 func (c *RoomContext) PlayTimeLeft(name string) time.Duration {
 	typed.RequireLead(c, "play timers")
-	cd, _ := c.raw().PlayTimer(name)
-	return max(cd.Left, 0)
+	for _, e := range slices.Backward(c.raw().Outcome().Effects) { // the clock does not know this handler's changes yet
+		switch {
+		case e.Name != name:
+		case e.Kind == part.EffectPlayTimer:
+			return max(e.After, 0)
+		case e.Kind == part.EffectTimer || e.Kind == part.EffectCancel:
+			return 0
+		}
+	}
+
+	countdown, _ := c.raw().Clock.Read(name, false)
+	return max(countdown.Left, 0)
 }
 
 // Waits tells operators what the room is waiting for, and since when. f returns the zero time if the room is not waiting. `gamed check`

@@ -1,6 +1,7 @@
 package game
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -157,55 +158,76 @@ func (c *Context) Reply(caller Caller, v any, err error) {
 	to.Session, to.Key, _ = strings.Cut(sessionAndKey, "/")
 	if err != nil {
 		a := errorAnswer(err)
-		c.raw().FailTo(to, a.Code, a.Text)
+		refuseDeferred(c.raw(), to, a.Code, a.Text)
 		return
 	}
 	c.raw().ReplyTo(to, v)
 }
 
+// refuseDeferred rejects a deferred call.
+func refuseDeferred(c *part.Context, to part.ReplyTo, code protocol.Code, text string) {
+	c.AddEffect(part.Effect{Kind: part.EffectAnswer, To: to, Answer: part.Failed(code, -1, text)})
+}
+
 // Option changes who gets a push, or what happens to it when a client reads slowly. [Latest], [Droppable], [To] and [Except] return
 // options. A push with an option is outside the room's stream and has the offset 0: a disconnected member misses it.
-type Option struct{ raw part.Option }
+type Option struct {
+	class              part.Class
+	key, group, except string
+}
 
 // Latest is for values of which only the newest matters, such as a position. If a client falls behind, only the newest push for each key in
 // the topic stays queued. Pushes whose key is longer than 64 bytes are not coalesced.
-func Latest(key string) Option { return Option{raw: part.Latest(key)} }
+func Latest(key string) Option {
+	if len(key) > part.MaxLatestKey {
+		return Option{}
+	}
+	return Option{class: part.ClassLatest, key: key}
+}
 
 // Droppable is for events that go stale quickly, such as a countdown. The server drops them when a client's queue is half full.
-func Droppable() Option { return Option{raw: part.Droppable()} }
+func Droppable() Option { return Option{class: part.ClassDroppable} }
 
 // To sends only to the members who are in a group when the handler returns; see [RoomContext.SetGroup]. To("") sends to nobody.
-func To(group string) Option { return Option{raw: part.To(group)} }
+func To(group string) Option { return Option{group: cmp.Or(group, noGroup)} }
+
+// noGroup is a group without members. In an effect, the group "" would stand for all members.
+const noGroup = "\xff"
 
 // Except excludes one member, usually the one who caused the push.
-func Except(player string) Option { return Option{raw: part.Except(player)} }
-
-// optionBuffer has room for one option of each kind. It stays on the stack, so that a push allocates nothing for its options.
-type optionBuffer [4]part.Option
-
-func (b *optionBuffer) toRuntime(options []Option) []part.Option {
-	converted := b[:0]
-	for _, o := range options {
-		converted = append(converted, o.raw)
-	}
-	return converted
-}
+func Except(player string) Option { return Option{except: player} }
 
 // Broadcast pushes an event to all members, in order. Members who reconnect get what they missed, unless the push has an [Option].
 //
 // A push or reply is limited to 128 KiB, 4,090 values and 15 levels of nesting. A handler that exceeds a limit is rolled back, and its
 // caller gets invalid.
 func (c *RoomContext) Broadcast(event AnyName, v any, options ...Option) {
-	var buffer optionBuffer
-	c.raw().Broadcast(eventName(event, v), v, buffer.toRuntime(options)...)
+	if len(options) > 0 {
+		c.pushOutsideStream("", eventName(event, v), v, options)
+		return
+	}
+	c.raw().PushToStream(eventName(event, v), v, part.ClassKept)
 }
 
 // Send pushes an event to one member, in order with the room's other pushes. For a player who is not a member it does nothing. The push
 // is outside the stream: a member who may have missed it gets the [View] as the push "state". That happens after a
 // reconnect, a failover, a move of the room, or an overload. It has the limits of Broadcast.
 func (c *RoomContext) Send(player string, event AnyName, v any, options ...Option) {
-	var buffer optionBuffer
-	c.raw().Send(player, eventName(event, v), v, buffer.toRuntime(options)...)
+	if name := eventName(event, v); player != "" {
+		c.pushOutsideStream(player, name, v, options)
+	}
+}
+
+// pushOutsideStream pushes to one player, or with "" to all members that the options select.
+func (c *RoomContext) pushOutsideStream(player, event string, v any, options []Option) {
+	e := part.Effect{Kind: part.EffectAnnounce, Event: event, Payload: part.PayloadOf(v), Address: part.Address{Player: player}}
+	for _, o := range options {
+		e.Class = cmp.Or(o.class, e.Class)
+		e.Key = cmp.Or(o.key, e.Key)
+		e.Group = cmp.Or(o.group, e.Group)
+		e.Name = cmp.Or(o.except, e.Name)
+	}
+	c.raw().AddEffect(e)
 }
 
 // Offset returns the number of the last push in the stream.
@@ -222,8 +244,13 @@ func (c *RoomContext) Offset() uint64 {
 // rolled back with it. A crash or a move never reverts anything that a client has seen.
 func (c *RoomContext) SetTickInterval(d time.Duration) {
 	typed.RequireHandler(c, "game.OnTick", "")
-	c.raw().Every(d)
+	if d > 0 {
+		d = max(d, minTickInterval)
+	}
+	c.raw().AddEffect(part.Effect{Kind: part.EffectEvery, After: d})
 }
+
+const minTickInterval = 5 * time.Millisecond
 
 // Members returns the members in the order in which they joined. With branches it fails the handler: see [gamed/game/crowd.BranchMembers].
 func (c *RoomContext) Members() iter.Seq[string] { return c.raw().Roster.Each }
@@ -239,12 +266,23 @@ func (c *RoomContext) HasMember(player string) bool { return c.raw().Roster.Has(
 // A player who is away loses the right to return; see [Seats].
 func (c *RoomContext) Remove(player string) bool {
 	c.absentees().remove(player)
-	return c.raw().Remove(player, part.EndRemoved)
+	return removeMember(c.raw(), player, part.EndRemoved)
 }
 
 // SetGroup puts a member into a group, such as a team. A member is in one group at most; "" is none. For a player who is not a member
 // it does nothing.
-func (c *RoomContext) SetGroup(player, group string) { c.raw().SetGroup(player, group) }
+func (c *RoomContext) SetGroup(player, group string) {
+	raw := c.raw()
+	wasSpectator := raw.Roster.Group(player) == Spectators
+	if !raw.Roster.SetGroup(player, group) {
+		return
+	}
+
+	raw.AddEffect(part.Effect{Kind: part.EffectGroup, Name: player})
+	if wasSpectator || group == Spectators {
+		raw.AddEffect(part.Effect{Kind: part.EffectSeat, Name: player})
+	}
+}
 
 // Group returns a member's group. It also works in OnLeave.
 func (c *RoomContext) Group(player string) string { return c.raw().Roster.Group(player) }

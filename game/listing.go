@@ -200,7 +200,7 @@ func (c *RoomContext) syncListingToLobby() {
 	sent := int64(players+1)<<32 | int64(free)
 	if isEmpty {
 		sent = vacantScore
-		if c.raw().WillExpire() {
+		if c.willExpire() {
 			sent = expiringScore
 		}
 	}
@@ -235,6 +235,18 @@ func (c *RoomContext) syncListingToLobby() {
 	default: // no need to wait: the room has already waited for its reservations
 		c.endListedRoom()
 	}
+}
+
+// willExpire reports whether the room has a positive ExpireAfter, including the running handler's changes.
+func (c *RoomContext) willExpire() bool {
+	willExpire := c.raw().HasExpiry
+	effects := c.raw().Outcome().Effects
+	for i := range effects {
+		if effects[i].Kind == part.EffectExpire {
+			willExpire = effects[i].After > 0
+		}
+	}
+	return willExpire
 }
 
 // The scores of an empty room's listing, without and with ExpireAfter.

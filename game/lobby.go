@@ -232,7 +232,7 @@ func (l *lobby) finishReservation(c *part.Context, d *part.Delivery) {
 	}
 
 	if r.IsNew { // another new room would reject the labels too
-		c.FailTo(r.Caller, d.Code, d.Text)
+		refuseDeferred(c, r.Caller, d.Code, d.Text)
 		return
 	}
 	l.sendReservation(c, r)

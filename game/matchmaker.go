@@ -65,7 +65,8 @@ func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, 
 		if fields := c.raw().Message.Payload.Fields(); fields.Has("party") {
 			payload = payload.With("party", fields.Raw("party"))
 		}
-		c.raw().ForwardAs(wishEvent, payload)
+		c.raw().Forward()
+		c.raw().Outcome().Rewritten = &part.Message{Event: wishEvent, Payload: payload}
 		return None{}, nil
 	})
 }
@@ -207,7 +208,7 @@ func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 		return fmt.Errorf("the matchmaking request (wish) has %d bytes, the limit is %d", len(wish), maxWishBytes)
 	case !isWaiting && seekers(c).Len() >= maxSeekers:
 		return Refuse(protocol.CodeBusy, "%d players are already waiting", maxSeekers)
-	case c.Join() || !isWaiting || old.Match != "":
+	case addMember(c) || !isWaiting || old.Match != "":
 		old = seeker{Since: c.Now()}
 	}
 
@@ -241,7 +242,7 @@ func (l *lobby) cancelTicket(c *part.Context, player string) bool {
 
 func removeSeeker(c *part.Context, player string) {
 	seekers(c).Delete(player)
-	c.Leave(player)
+	removeMember(c, player, part.EndExpected)
 }
 
 // pushToPlayer pushes to a player's own stream, exactly once.

@@ -51,7 +51,7 @@ func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, 
 // KeepDeadLetter is for an [OnDelivered] that cannot compensate for a rejection. The message stays as a dead letter, until an operator
 // resends or drops it. OnDelivered does not run for it a second time. In other handlers, and without a rejection, KeepDeadLetter does
 // nothing.
-func (c *Context) KeepDeadLetter() { c.raw().KeepDeadLetter() }
+func (c *Context) KeepDeadLetter() { c.raw().Outcome().IsDeadLetter = true }
 
 // Ask sends a request to an [OnAsk] in another part. [OnReply] gets the reply, even if either side moves or its node dies meanwhile. It
 // gets unavailable if the receiver cannot be reached for a minute, and at once if 4,096 requests of the sender are open. A request or reply

@@ -79,12 +79,17 @@ func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 }
 
 // runShared calls a game's function that runs as a step of several handlers, such as OnCreate. If the function crashes the node, the
-// function is quarantined rather than the handler that ran it; see part.Context.EnterShared.
+// function is quarantined rather than the handler that ran it; see part.Supervisor.
 func (p *typedPart[S, C]) runShared(ctx C, kind part.HandlerKind, f func(*S, C)) {
-	c := ctx.baseContext().raw()
-	c.EnterShared(kind)
+	supervisor := ctx.baseContext().raw().Supervisor
+	if supervisor == nil {
+		f(&p.state, ctx)
+		return
+	}
+
+	supervisor.EnterShared(kind)
 	f(&p.state, ctx)
-	c.LeaveShared()
+	supervisor.LeaveShared()
 }
 
 // saveStateIfChanged saves the state if the handler has changed it.

@@ -70,7 +70,7 @@ func finishPrivateRoom(c *part.Context, d *part.Delivery) {
 	case d.Text == errCodeTaken.Error(): // compare the text: the game's own rejection may have the code conflict too
 		proposeCode(c, r)
 	default:
-		c.FailTo(r.Caller, d.Code, d.Text)
+		refuseDeferred(c, r.Caller, d.Code, d.Text)
 	}
 }
 

@@ -117,7 +117,7 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	r.createOrUpgradeState(ctx)
 	wasMember := ctx.HasMember(ctx.player)
 	oldGroup := ctx.Group(ctx.player)
-	if c.Join() {
+	if addMember(c) {
 		if wasMember { // a new session has overtaken the end of the old one
 			r.handleSessionEnd(ctx, oldGroup)
 		}
@@ -139,6 +139,26 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	c.Outcome().Answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: r.View(c, ctx.player)}
 }
 
+// addMember makes the sender of the message a member, whose client gets the room's pushes from now on. It returns false if the sender is a
+// member already.
+func addMember(c *part.Context) bool {
+	if !c.Roster.Join() {
+		return false
+	}
+	c.AddEffect(part.Effect{Kind: part.EffectJoined, Name: c.Message.From.Player})
+	return true
+}
+
+// removeMember ends a membership, and returns false if the player was not a member. The client gets the push "ended", unless the reason is
+// part.EndExpected.
+func removeMember(c *part.Context, player string, reason part.EndReason) bool {
+	if !c.Roster.Remove(player) {
+		return false
+	}
+	c.AddEffect(part.Effect{Kind: part.EffectLeft, Name: player, Event: string(reason)})
+	return true
+}
+
 // joinHandlerFor returns the hook that admits a new member of a group, or nil.
 func (r *typedRoom[S]) joinHandlerFor(group string) *eventHandler[S, *RoomContext] {
 	if group == Spectators {
@@ -157,7 +177,7 @@ func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 	case fields.Err() != nil:
 		answerWithError(ctx.raw(), fields.Err(), wasAbsent)
 	case isMember:
-		ctx.raw().Leave(ctx.player)
+		removeMember(ctx.raw(), ctx.player, part.EndExpected)
 		r.runOnLeaveUnlessSpectator(ctx, ctx.Group(ctx.player))
 	}
 }

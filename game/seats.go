@@ -70,7 +70,8 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 	}
 
 	invited := part.Address{Player: player, Topic: c.Topic()}
-	c.raw().Cast(invited, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
+	invitation := part.NewMap().Text("topic", c.Topic()).Text("by", c.Player())
+	c.raw().AddEffect(part.Effect{Kind: part.EffectCast, Address: invited, Event: part.InviteEvent, Payload: invitation.Payload()})
 	return nil
 }
 

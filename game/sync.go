@@ -70,9 +70,9 @@ func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([
 func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 	var view Payload
 	if r.view != nil {
-		c.EnterShared(part.OnView)
-		view, _, _ = r.view.call(&r.state, r.prepareContext(c, player), nil) // View has no error
-		c.LeaveShared()
+		r.runShared(r.prepareContext(c, player), part.OnView, func(s *S, ctx *RoomContext) {
+			view, _, _ = r.view.call(s, ctx, nil) // View has no error
+		})
 	}
 	return completeView(view, c.StreamOffset(), r.appendSyncView != nil)
 }

@@ -42,19 +42,27 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	arg := Event[In](t.Name).encodeForPart(in)
 	typed.RequireHandler(ctx, "game.OnResult", t.Name)
 
-	switch err := ctx.raw().Go(taskName(c, t.Name), arg, typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, arg)); err {
-	case nil:
-		return nil
-	case part.ErrTasks:
+	name := taskName(c, t.Name)
+	switch err := ctx.raw().Tasks.Room(ctx.raw().Me, name); {
+	case errors.Is(err, part.ErrTasks):
 		return Refuse(protocol.CodeBusy, "%s: %v", t.Name, err)
-	default:
+	case err != nil:
 		return Refuse(protocol.CodeInvalid, "%s: %v", t.Name, err)
+	case len(arg) > maxTaskArgBytes:
+		return Refuse(protocol.CodeInvalid, "%s: the argument of a task is too long", t.Name)
 	}
+
+	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, arg)
+	ctx.raw().AddEffect(part.Effect{Kind: part.EffectGo, Event: name, Payload: arg, Name: tag})
+	return nil
 }
+
+const maxTaskArgBytes = 16 << 10
 
 // Stop cancels this part's tasks with this argument. OnResult does not run for them.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
-	c.baseContext().raw().StopTask(typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, Event[In](t.Name).encodeForPart(in)))
+	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, Event[In](t.Name).encodeForPart(in))
+	c.baseContext().raw().AddEffect(part.Effect{Kind: part.EffectStop, Name: tag})
 }
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.

@@ -49,12 +49,16 @@ func Branched(g game.Game) game.Game {
 // Mirror stores one large value beside the room's state, and replaces the previous one. In a [Branched] room, the state travels to all
 // branches with each change, and a [game.Table] never does. The mirrored value travels only when it is set. So use it for a leaderboard
 // that [Standing] or [game.View] needs. It has the limits of [game.RoomContext.Broadcast], and works without branches too.
-func Mirror(c *game.RoomContext, v any) { typed.Raw(c).Mirror(part.OwnPayloadOf(v)) }
+func Mirror(c *game.RoomContext, v any) {
+	value := part.OwnPayloadOf(v)
+	typed.Raw(c).StoreMirrored(value)
+	typed.Raw(c).AddEffect(part.Effect{Kind: part.EffectMirror, Event: "Mirror", Payload: value})
+}
 
 // Mirrored returns a copy of the value of [Mirror], or the zero value if there is none. It panics if the value is not a T.
 func Mirrored[T any](c *game.RoomContext) (v T) {
-	if value, ok := typed.Raw(c).Mirrored(); ok {
-		v = typed.MustDecoder[T]("the mirrored value")(value)
+	if entry, ok := typed.Raw(c).Entries.Get(part.MirrorTable, ""); ok {
+		v = typed.MustDecoder[T]("the mirrored value")(entry.Value)
 	}
 	return v
 }

@@ -82,11 +82,33 @@ type RoundStatus struct {
 // Status returns the round's countdown. A player who receives the round late has only Left to answer, so include it in [game.View] and
 // [game.OnReplay].
 func (r Round) Status() RoundStatus {
-	countdown, isOpen := typed.Raw(r.ctx).Round(r.name)
+	countdown, isOpen := r.countdown()
 	if !isOpen {
 		return RoundStatus{}
 	}
 	return RoundStatus{IsOpen: true, OpenedAt: countdown.StartedAt, Left: countdown.Left - NetworkAllowance, Stoppage: countdown.Stoppage}
+}
+
+// countdown returns the round's countdown, including this handler's changes, which the room's clock does not know yet.
+func (r Round) countdown() (countdown part.Countdown, isOpen bool) {
+	clock := typed.Raw(r.ctx).Clock
+	countdown, isOpen = clock.Read(r.name, true)
+	effects := typed.Raw(r.ctx).Outcome().Effects
+	for i := range effects {
+		switch e := &effects[i]; {
+		case e.Kind == part.EffectCollect && *e.Tally == part.FinalTally(r.name) && !isOpen:
+			countdown = part.Countdown{StartedAt: clock.Now()}
+			isOpen = true
+		case e.Name != r.name:
+		case e.Kind == part.EffectOpenRound && !isOpen:
+			countdown = part.Countdown{StartedAt: clock.Now(), Left: e.After}
+			isOpen = true
+		case e.Kind == part.EffectShortenRound && isOpen:
+			played := clock.Now().Sub(countdown.StartedAt) - countdown.Stoppage
+			countdown.Left = min(countdown.Left, e.After-played)
+		}
+	}
+	return countdown, isOpen
 }
 
 // Add adds n to one of the counters of the room's round with this name; see [Tally.Slots]. It returns false if the round is closed, or the
@@ -97,7 +119,7 @@ func (r Round) Status() RoundStatus {
 // A round expires 10 min after its last use. A player's additions survive failovers until the round is closed, for at most a week. A player
 // can add to 256 open rounds across all topics; more are reported as dead letters.
 func Add(c *game.PlayerContext, round string, slot int, n int64) bool {
-	return typed.Raw(c).Tally(checkRound(round), checkSlot(slot), n)
+	return typed.Raw(c).Tallies.Add(c.Topic(), checkRound(round), checkSlot(slot), n)
 }
 
 // SetScore replaces the player's score in a round; a negative score removes it. It returns false like [Add], and panics if the label

@@ -58,7 +58,16 @@ func ReadStanding[T any](c *game.PlayerContext) *T {
 // reached the client before the Standing reached this node. If it returns true, return from the handler at once: the server discards the
 // reply, fetches the Standing from the room, and runs the call again. CatchUp works at most once per second, and only in a client's call.
 // It panics if the room has no [Standing].
-func CatchUp(c *game.PlayerContext) bool { return typed.Raw(c).CatchUp() }
+func CatchUp(c *game.PlayerContext) bool {
+	raw := typed.Raw(c)
+	if raw.Message == nil || !raw.Message.Client || !raw.Membership.MayCatchUp(c.Topic()) {
+		return false
+	}
+
+	raw.Forward()
+	raw.Outcome().CatchUp = true
+	return true
+}
 
 // OnStanding runs when a player part gets a [Standing]. Use it for the few steps that must be persisted, such as paying a winner, and
 // derive everything else. A part may skip standings, and get one again after a failover, so f must be idempotent.

@@ -10,7 +10,7 @@ import (
 
 // NetworkAllowance is how long a round stays open beyond the time shown to its players. It covers the network round trip: the push to the
 // device, and the answer back.
-const NetworkAllowance = part.NetworkAllowance
+const NetworkAllowance = 300 * time.Millisecond
 
 // CountedTime returns the time that counts for an answer. took is the response time that the client reports. arrival is the time from
 // [RoundStatus.OpenedAt] until a node received the answer. The client is trusted within an allowance: the [NetworkAllowance] plus extra,

@@ -16,7 +16,8 @@ func Locate(c game.AnyContext, a game.Address) string {
 // OnFound.
 func Find(c game.AnyContext, player string) {
 	typed.RequireHandler(c, onFound.Kind, "")
-	typed.Raw(c).Find(player, typed.EncodeTag(onFound, game.Encode(player)))
+	entity := part.Address{Player: player} // without a topic, the player's entity replies instead of one of its parts
+	typed.Raw(c).Call(entity, "find", nil, typed.EncodeTag(onFound, game.Encode(player)))
 }
 
 // OnFound gets the result of [Find]. err is not_found without a session, or unavailable after 5 s.

@@ -1,7 +1,10 @@
 package monitor
 
 import (
+	"errors"
+
 	"gamed/game"
+	"gamed/internal/base/sched"
 	"gamed/internal/part"
 	"gamed/internal/part/typed"
 )
@@ -38,26 +41,45 @@ func OnDown[S any, C game.AnyContext](f func(*S, C, Down)) (h game.Handler[S, C]
 var onDown = typed.HandlerID{Kind: "monitor.OnDown"}
 
 // Watch calls [OnDown] when a player's session ends, or a room has neither members nor state left. A move or a failover does not trigger
-// it. It returns the monitor's id, for [Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors, and panics if the part has no OnDown.
+// it. It returns the monitor's id, for [Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors of one player or room, and panics if
+// the part has no OnDown.
 func Watch(c game.AnyContext, a game.Address) (monitor uint64, err error) {
-	typed.RequireHandler(c, onDown.Kind, "")
-	return typed.Raw(c).Monitor(part.Address(a))
+	return watch(c, part.Effect{Kind: part.EffectMonitor, Address: part.Address(a)})
 }
 
 // WatchNode is Watch for a node. The node is down when the cluster continues without it: it was killed, stopped responding or was drained.
 // A restarted node with the same name counts as a different node.
 func WatchNode(c game.AnyContext, name string) (monitor uint64, err error) {
-	typed.RequireHandler(c, onDown.Kind, "")
-	return typed.Raw(c).MonitorNode(name)
+	return watch(c, part.Effect{Kind: part.EffectMonitor, Name: name})
 }
 
 // WatchWorker is Watch for one worker of a node, counted from 0. The worker is down when its node is, and when it has died outside a
 // handler. In the second case the node has restarted the worker with its players and rooms, which do not count as down. A worker that does
-// not exist is down at once.
+// not exist is down at once. If the worker dies before its node has learned of the monitor, the part is not told.
 func WatchWorker(c game.AnyContext, node string, worker int) (monitor uint64, err error) {
+	return watch(c, part.Effect{Kind: part.EffectMonitorWorker, Name: node, Worker: worker})
+}
+
+// maxMonitors applies to an entity, so the parts of one player share it.
+const maxMonitors = 1024
+
+var errTooMany = errors.New("too many monitors")
+
+// watch gives a monitor its id, and records its effect.
+func watch(c game.AnyContext, e part.Effect) (uint64, error) {
 	typed.RequireHandler(c, onDown.Kind, "")
-	return typed.Raw(c).MonitorWorker(node, worker)
+	raw := typed.Raw(c)
+	if raw.Watches >= maxMonitors {
+		return 0, errTooMany
+	}
+
+	raw.Watches++
+	e.Ref = 1 + sched.Rand().Uint64N(1<<53-1) // a JavaScript client can hold it exactly
+	raw.AddEffect(e)
+	return e.Ref, nil
 }
 
 // Unwatch removes a monitor of this part. [OnDown] does not run for it any more.
-func Unwatch(c game.AnyContext, monitor uint64) { typed.Raw(c).Demonitor(monitor) }
+func Unwatch(c game.AnyContext, monitor uint64) {
+	typed.Raw(c).AddEffect(part.Effect{Kind: part.EffectDemonitor, Ref: monitor})
+}

@@ -159,43 +159,21 @@ func (c *Context) Defer() ReplyTo {
 
 // ReplyTo replies to a deferred message.
 func (c *Context) ReplyTo(to ReplyTo, v any) {
-	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
+	c.AddEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
 }
 
 // ReplyToPoll is ReplyTo for an idempotent call of a client to a room, such as a long poll. As with a read, neither the room nor the
 // session caches the reply, and a retry runs the handler again.
 func (c *Context) ReplyToPoll(to ReplyTo, p Payload) {
-	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: p, IsUncached: true}})
-}
-
-// FailTo fails a deferred message.
-func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
-	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
+	c.AddEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: p, IsUncached: true}})
 }
 
 // Forward (player part) passes the message on to the topic's room. The room then replies to the client. The room executes the call once,
 // but this handler may run again if a node fails before the reply. So do not charge a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
-// ForwardAs is Forward with another event and payload.
-func (c *Context) ForwardAs(event string, p Payload) {
-	c.out.Forward = true
-	c.out.Rewritten = &Message{Event: event, Payload: p}
-}
-
 // StandingEvent is the event with which a player's entity asks a room for its standing.
 const StandingEvent = ".standing"
-
-// CatchUp (player part) makes a client's call run again after the part has fetched its room's standing. It reports whether the call will
-// run again. The runtime then drops the handler's reply. CatchUp succeeds at most once a second.
-func (c *Context) CatchUp() bool {
-	if c.Message == nil || !c.Message.Client || !c.Membership.MayCatchUp(c.Me.Topic) {
-		return false
-	}
-	c.out.Forward = true
-	c.out.CatchUp = true
-	return true
-}
 
 // Changed records that the handler changed the state that Snapshot returns. Without it the change is lost.
 func (c *Context) Changed() { c.out.Changed = true }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"gamed/internal/base/sched"
 	"gamed/protocol"
 )
 
@@ -120,25 +119,19 @@ func (o *Outcome) Undone(m *Message) bool {
 	return o.Undo || isDelivered || a.Code.Class() == protocol.ClassRetry
 }
 
+// AddEffect records an action, which the runtime applies after the handler has returned. Package game builds most effects itself. The
+// other methods of Context are for those that the server's own parts need too.
+func (c *Context) AddEffect(e Effect) { c.out.Effects = append(c.out.Effects, e) }
+
 // Push (player part) sends an event to the player's own client, on topic "".
 func (c *Context) Push(event string, v any) {
-	c.addEffect(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
+	c.AddEffect(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
-
-// Find asks whether a player is online, on any node. The result comes to Answered with the tag, like the reply to a call. It is {socket},
-// which says whether the player's client is connected now, or CodeNotFound when the player has no session. Find works for players only. To
-// learn about a room, call it with an event of its game.
-func (c *Context) Find(player, tag string) { c.Call(Address{Player: player}, "find", nil, tag) }
 
 // Call calls another part, at most once. The server retries the call after a crash or a move of either side. The reply goes to Answered
 // with the tag, within CallTimeout.
 func (c *Context) Call(to Address, event string, v any, tag string) {
-	c.addEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
-}
-
-// Cast sends a message to another part, at most once, without a reply.
-func (c *Context) Cast(to Address, event string, v any) {
-	c.addEffect(Effect{Kind: EffectCast, Address: to, Event: event, Payload: PayloadOf(v)})
+	c.AddEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
 
 // Limits of Deliver.
@@ -147,18 +140,7 @@ const (
 	MaxDeliveries = 256      // pending messages per receiver; calls that would add more fail with busy
 )
 
-// KeepDeadLetter records a rejected Deliver message as a dead letter. The sender calls it in the handler that learns of the rejection.
-func (c *Context) KeepDeadLetter() { c.out.IsDeadLetter = true }
-
-// Deliver sends a message that another part executes exactly once, even if nodes crash, entities move or the network is partitioned. Use it
-// for money:
-//
-//	p.balance -= amount
-//	c.Changed()
-//	c.Deliver(Address{Player: "bob", Topic: "bank:"}, "credit", NewMap().Int("amount", amount))
-//
-// The message is saved with this part's state as soon as the handler returns. The server retries until the receiver has executed it, for as
-// long as the receiver is unreachable. Each receiver executes the messages in the order in which they were sent.
+// Deliver sends a message that another part executes exactly once; see game.Context.Deliver.
 //
 // The receiver's Call gets the message with [Message.Once] set. If the receiver rejects the message, all its changes are rolled back. What
 // happens next depends on the code:
@@ -170,15 +152,13 @@ func (c *Context) KeepDeadLetter() { c.out.IsDeadLetter = true }
 // A sender with [Capabilities.CheckOutcome] learns whether the message was executed or rejected. After a rejection it can refund the money.
 // For other senders a rejection becomes a dead letter.
 //
-// Messages to an unreachable receiver are limited, so that they do not exhaust memory. When MaxDeliveries messages are pending for it, a
-// command that would add one fails with busy, and all its changes are rolled back. Deliver panics when the payload is longer than
-// MaxDelivery.
+// Deliver panics when the payload is longer than MaxDelivery.
 func (c *Context) Deliver(to Address, event string, v any) {
 	p := OwnPayloadOf(v)
 	if len(p) > MaxDelivery {
 		panic(fmt.Sprintf("game: Deliver of %s: %d bytes, the limit is %d", event, len(p), MaxDelivery))
 	}
-	c.addEffect(Effect{Kind: EffectDeliver, Address: to, Event: event, Payload: p})
+	c.AddEffect(Effect{Kind: EffectDeliver, Address: to, Event: event, Payload: p})
 	c.out.HasDelivered = true
 }
 
@@ -186,121 +166,31 @@ func (c *Context) Deliver(to Address, event string, v any) {
 // the pushes of Broadcast. A later Collect includes everything that the parts added to tallies when they got the standing.
 // If isQuiet is set, the parts that have the previous standing run no hook.
 func (c *Context) PublishStanding(standing Payload, isQuiet bool) {
-	c.addEffect(Effect{Kind: EffectStanding, Payload: standing, IsQuiet: isQuiet})
-}
-
-// Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already
-// closed for this player. The part must then treat the player as too late.
-func (c *Context) Tally(round string, slot int, n int64) bool {
-	return c.Tallies.Add(c.Me.Topic, round, slot, n)
+	c.AddEffect(Effect{Kind: EffectStanding, Payload: standing, IsQuiet: isQuiet})
 }
 
 // Collect sends a request to the player parts on all nodes, and passes the sum of their replies to Collected. Only a room may call it.
 // A request that closes a round first waits until the room's play clock is running, and until the calls that the nodes have already
 // received are handled.
 func (c *Context) Collect(request TallyRequest) {
-	c.addEffect(Effect{Kind: EffectCollect, Tally: &request})
+	c.AddEffect(Effect{Kind: EffectCollect, Tally: &request})
 }
 
 // After sets the part's timer with that name. If the timer is set already, the new time replaces the old one.
 func (c *Context) After(name string, d time.Duration) {
-	c.addEffect(Effect{Kind: EffectTimer, Name: name, After: d})
+	c.AddEffect(Effect{Kind: EffectTimer, Name: name, After: d})
 }
 
 // Cancel stops a timer.
-func (c *Context) Cancel(name string) { c.addEffect(Effect{Kind: EffectCancel, Name: name}) }
+func (c *Context) Cancel(name string) { c.AddEffect(Effect{Kind: EffectCancel, Name: name}) }
 
 // ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message resets the idle timer, and
 // may extend it by up to d/16; timers and ticks do not. With 0 the part never expires, which is the default. Its state, tables, timers and
 // monitors are deleted on all nodes, and a room loses its members. The next message creates a new part.
-func (c *Context) ExpireAfter(d time.Duration) { c.addEffect(Effect{Kind: EffectExpire, After: d}) }
+func (c *Context) ExpireAfter(d time.Duration) { c.AddEffect(Effect{Kind: EffectExpire, After: d}) }
 
-// WillExpire reports whether a room has a positive ExpireAfter, including the running handler's changes.
-func (c *Context) WillExpire() bool {
-	willExpire := c.HasExpiry
-	for i := range c.out.Effects {
-		if e := &c.out.Effects[i]; e.Kind == EffectExpire {
-			willExpire = e.After > 0
-		}
-	}
-	return willExpire
-}
-
-// Errors of Go.
+// Errors of Tasks.Room.
 var (
-	ErrNoTask  = errors.New("the game has no such task")
-	ErrTasks   = errors.New("too many tasks are queued")
-	ErrTaskArg = errors.New("the argument of a task is too long")
+	ErrNoTask = errors.New("the game has no such task")
+	ErrTasks  = errors.New("too many tasks are queued")
 )
-
-// MaxTaskArg is the longest argument of a task, in bytes.
-const MaxTaskArg = 16 << 10
-
-// Go starts a task of the part's game, as soon as the handler's changes are safe. The result comes to Answered with the tag, like the reply
-// to a call. Its status is CodeBusy when too many tasks came at once. When the entity leaves the node, its tasks are cancelled: see
-// Task.RestartOnFailover.
-//
-// Go returns ErrNoTask, ErrTasks or ErrTaskArg when it does not start the task.
-func (c *Context) Go(task string, arg any, tag string) error {
-	if err := c.Tasks.Room(c.Me, task); err != nil {
-		return err
-	}
-	p := PayloadOf(arg)
-	if len(p) > MaxTaskArg {
-		return ErrTaskArg
-	}
-	c.addEffect(Effect{Kind: EffectGo, Event: task, Payload: p, Name: tag})
-	return nil
-}
-
-// StopTask cancels all tasks that this part started with the tag, both queued and running ones. Answered is not called for them.
-func (c *Context) StopTask(tag string) { c.addEffect(Effect{Kind: EffectStop, Name: tag}) }
-
-// MaxMonitors is how many monitors one entity may have at a time. A player's entity shares this limit among all its parts.
-const MaxMonitors = 1024
-
-// ErrMonitors means that the entity has MaxMonitors monitors already.
-var ErrMonitors = errors.New("too many monitors")
-
-// Monitor tells the part once, through Part.Down, when another entity is down. A player is down when the session ends, whatever the topic
-// of the address. A room is down when it has no members, no state and no timers any more. Both are also down when an operator ends them,
-// when they are in quarantine, and when no node has their state any more. If the entity does not exist, it is down at once.
-//
-// An entity is not down when it moves, restarts after a panic, loses its worker, or when its copy takes over from a dead node. The
-// monitor itself survives moves and crashes, like a timer. The only error is ErrMonitors.
-func (c *Context) Monitor(a Address) (ref uint64, err error) {
-	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Address: a})
-}
-
-// MonitorNode is Monitor for a node. The node is down when the cluster continues without it: it was killed, stopped responding or was
-// drained. A restarted node with the same name counts as another node.
-func (c *Context) MonitorNode(name string) (ref uint64, err error) {
-	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Name: name})
-}
-
-// MonitorWorker is Monitor for one worker of a node. Workers are numbered from 0. The worker is down in two cases:
-//
-//   - Its node is down.
-//   - A panic that no entity caught, or a handler that ended its goroutine, killed the worker (DownCrashed). The node has then already
-//     restarted the worker with its entities, and those are not down.
-//
-// If the node has no such worker, the worker is down at once. With --dispatch per-player, workers that run a single entity have no
-// number. If the worker dies before the node knows of the monitor, the part is not told.
-func (c *Context) MonitorWorker(node string, worker int) (ref uint64, err error) {
-	return c.addMonitorEffect(Effect{Kind: EffectMonitorWorker, Name: node, Worker: worker})
-}
-
-func (c *Context) addMonitorEffect(e Effect) (uint64, error) {
-	if c.Watches >= MaxMonitors {
-		return 0, ErrMonitors
-	}
-	c.Watches++
-	e.Ref = 1 + sched.Rand().Uint64N(1<<53-1)
-	c.addEffect(e)
-	return e.Ref, nil
-}
-
-// Demonitor removes a monitor of this part. Part.Down is not called for it any more.
-func (c *Context) Demonitor(ref uint64) { c.addEffect(Effect{Kind: EffectDemonitor, Ref: ref}) }
-
-func (c *Context) addEffect(e Effect) { c.out.Effects = append(c.out.Effects, e) }

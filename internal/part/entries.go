@@ -34,22 +34,10 @@ type Entries interface {
 	HasEdits() bool
 }
 
-// mirrorTable has one entry, the value of Context.Mirror. gamed 0.2 stored a room's shared value there, so games can still read that.
-const mirrorTable = ".shared"
+// MirrorTable has one entry, the value of crowd.Mirror. gamed 0.2 stored a room's shared value there, so games can still read that.
+const MirrorTable = ".shared"
 
-// Mirror stores a value beside the room's state. A lead also sends it to its branches. It has the limits of a push.
-func (c *Context) Mirror(value Payload) {
-	c.StoreMirrored(value)
-	c.addEffect(Effect{Kind: EffectMirror, Event: "Mirror", Payload: value})
-}
-
-// StoreMirrored sets what Mirrored returns in this room. It does not retain value.
+// StoreMirrored sets what crowd.Mirrored returns in this room. It does not retain value.
 func (c *Context) StoreMirrored(value Payload) {
-	c.Entries.Put(mirrorTable, Entry{Value: value.Clone()})
-}
-
-// Mirrored returns the value of Mirror, which is read-only. ok is false if there is none.
-func (c *Context) Mirrored() (value Payload, ok bool) {
-	e, ok := c.Entries.Get(mirrorTable, "")
-	return e.Value, ok
+	c.Entries.Put(MirrorTable, Entry{Value: value.Clone()})
 }

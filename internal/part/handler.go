@@ -59,26 +59,14 @@ func (c *Capabilities) Declares(name string) bool {
 	return isCall
 }
 
-// Supervisor provides the running handler with the runtime's services for crash isolation (see Context.EnterShared) and logging.
+// Supervisor provides the running handler with the runtime's services for crash isolation and logging.
 type Supervisor interface {
+	// EnterShared must be called before a function that many handlers run, such as a migration. If the function crashes the node, it is
+	// quarantined on its own. Otherwise it would kill one node for each of those handlers. EnterShared aborts the handler if the function is
+	// quarantined. Calls must not nest.
 	EnterShared(kind HandlerKind)
+	// LeaveShared must be called after that function, unless it panics.
 	LeaveShared()
 	// Logger returns a logger that names the handler. player may be "".
 	Logger(player string) *slog.Logger
-}
-
-// EnterShared must be called before a function that many handlers run, such as a migration. If the function crashes the node, it is
-// quarantined on its own. Otherwise it would kill one node for each of those handlers. EnterShared aborts the handler if the function is
-// quarantined. Calls must not nest.
-func (c *Context) EnterShared(kind HandlerKind) {
-	if c.Supervisor != nil {
-		c.Supervisor.EnterShared(kind)
-	}
-}
-
-// LeaveShared must be called after the function announced by EnterShared, unless that function panics.
-func (c *Context) LeaveShared() {
-	if c.Supervisor != nil {
-		c.Supervisor.LeaveShared()
-	}
 }

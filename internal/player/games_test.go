@@ -99,12 +99,12 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		skipRoomCheck(c)
 		p.done(c)
 		c.Push("pushed", nil)
-		c.Tally("r", 1, 1)
+		c.Tallies.Add(c.Me.Topic, "r", 1, 1)
 		panic("boom")
 	case "exit":
 		skipRoomCheck(c)
 		p.done(c)
-		c.Tally("r", 1, 1)
+		c.Tallies.Add(c.Me.Topic, "r", 1, 1)
 		runtime.Goexit()
 	case "busy":
 		c.Outcome().Answer = part.Failed(protocol.CodeBusy, time.Second, "later")
@@ -122,7 +122,8 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 	case "pass":
 		c.Forward()
 	case "catch up":
-		c.CatchUp()
+		c.Outcome().CatchUp = c.Membership.MayCatchUp(c.Me.Topic)
+		c.Outcome().Forward = c.Outcome().CatchUp
 	case "ask":
 		for range f.IntOr("times", 1) {
 			c.Call(part.Address{Topic: "rooms:far"}, "question", nil, "tag")
@@ -136,8 +137,9 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		c.After("alarm", time.Duration(f.Int("ms"))*time.Millisecond)
 	case "tally":
 		skipRoomCheck(c)
-		c.Reply(part.NewMap().Bool("ok", c.Tally(f.Text("round"), int(f.Int("slot")), 1) && c.Tally(f.Text("round"), 0, 1) &&
-			c.Tallies.Score(c.Me.Topic, f.Text("round"), part.Scored{Player: c.Me.Player, Label: "nick", Score: 7})))
+		topic, round := c.Me.Topic, f.Text("round")
+		isAdded := c.Tallies.Add(topic, round, int(f.Int("slot")), 1) && c.Tallies.Add(topic, round, 0, 1)
+		c.Reply(part.NewMap().Bool("ok", isAdded && c.Tallies.Score(topic, round, part.Scored{Player: c.Me.Player, Label: "nick", Score: 7})))
 		c.Changed()
 	case "role":
 		c.Reply(part.NewMap().Text("role", m.Role).Bool("client", m.Client))

@@ -16,7 +16,7 @@ import (
 func (r *club) Tick(c *part.Context) {
 	r.n++
 	if r.n == 30 {
-		c.Broadcast("thirty", nil)
+		c.PushToStream("thirty", nil, part.ClassKept)
 	}
 }
 

@@ -192,7 +192,7 @@ func kinds(list []sent) string {
 	return fmt.Sprint(out)
 }
 
-// club is a room with one event for each behavior under test.
+// club is a room with one event for each behavior under test. It is hand-written, because no game can join and leave as it does.
 type club struct {
 	part.NoHooks
 	n    int64
@@ -210,41 +210,43 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	me := m.From.Player
 	switch m.Event {
 	case "join":
-		fresh := c.Join()
+		fresh := addSender(c)
 		if fresh {
-			c.Broadcast("joined", part.NewMap().Text("player", me), part.Except(me))
+			tellOthers(c, "joined", me)
 		}
 		c.Reply(r.state(c).Bool("fresh", fresh))
 	case "leave":
-		c.Leave(me)
+		removeMember(c, me)
 		c.Reply(r.state(c))
-	case "set_bobs_group":
-		c.SetGroup("bob", f.Text("text"))
+	case "set_bobs_group": // to or from the spectators
+		c.Roster.SetGroup("bob", f.Text("text"))
+		c.AddEffect(part.Effect{Kind: part.EffectGroup, Name: "bob"})
+		c.AddEffect(part.Effect{Kind: part.EffectSeat, Name: "bob"})
 	case "kick":
-		c.Leave(f.Text("text"))
+		removeMember(c, f.Text("text"))
 	case "turn": // joins and leaves within one message
-		c.Join()
-		c.Leave(me)
+		addSender(c)
+		removeMember(c, me)
 	case "again": // leaves and rejoins
-		c.Leave(me)
-		c.Join()
+		removeMember(c, me)
+		addSender(c)
 	case "say":
 		r.n++
 		c.Changed()
-		c.Reply(part.NewMap().Int("offset", int64(c.Broadcast("said", part.NewMap().Text("text", f.Text("text"))))))
+		c.Reply(part.NewMap().Int("offset", int64(c.PushToStream("said", part.NewMap().Text("text", f.Text("text")), part.ClassKept))))
 	case "who":
 		c.Reply(r.state(c))
 	case "boom":
 		r.n++
 		c.Changed()
-		c.Broadcast("said", nil)
+		c.PushToStream("said", nil, part.ClassKept)
 		for _, name := range []string{"bob", "ann", "cyn"} {
-			c.Leave(name)
+			removeMember(c, name)
 		}
-		c.Join()
+		addSender(c)
 		panic("boom")
 	case "tick":
-		c.Every(50 * time.Millisecond)
+		c.AddEffect(part.Effect{Kind: part.EffectEvery, After: 50 * time.Millisecond})
 	case "save":
 		r.n++
 		c.Durable()
@@ -256,10 +258,6 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	case "step":
 		r.n++
 		c.Changed()
-	case "latest":
-		c.Broadcast("at", nil, part.Latest(f.Text("text")))
-	case "droppable":
-		c.Broadcast("tick", nil, part.Droppable(), part.Except(me))
 	case "news":
 		c.PublishStanding(r.Standing(c), false)
 	case "collect":
@@ -269,15 +267,11 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 			c.Call(part.Address{Player: "zoe", Topic: "bank:"}, "question", nil, "tag")
 		}
 	case "go":
-		if err := c.Go(f.Text("text"), m.Payload.Clone(), "task"); err != nil {
-			c.Fail(protocol.CodeBusy, "%v", err)
-		}
+		c.AddEffect(part.Effect{Kind: part.EffectGo, Event: f.Text("text"), Payload: m.Payload.Clone(), Name: "task"})
 	case "stop":
-		c.StopTask("task")
+		c.AddEffect(part.Effect{Kind: part.EffectStop, Name: "task"})
 	case "watch":
-		if _, err := c.Monitor(part.Address{Player: f.Text("text")}); err != nil {
-			c.Fail(protocol.CodeBusy, "%v", err)
-		}
+		c.AddEffect(part.Effect{Kind: part.EffectMonitor, Ref: 1 + c.Rand.Uint64N(1<<32), Address: part.Address{Player: f.Text("text")}})
 	case "expire":
 		r.n++
 		c.Changed()
@@ -290,15 +284,34 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		c.Changed()
 	case "pay":
 		if code := f.Text("text"); code != "" {
-			c.FailTo(r.owes, protocol.Code(code), "no")
+			c.AddEffect(part.Effect{Kind: part.EffectAnswer, To: r.owes, Answer: part.Failed(protocol.Code(code), -1, "no")})
 		} else {
 			c.ReplyTo(r.owes, part.NewMap().Int("n", r.n))
 		}
 	case "defer":
 		to := c.Defer()
-		c.Join()
+		addSender(c)
 		c.ReplyTo(to, r.state(c))
 	}
+}
+
+func addSender(c *part.Context) (isNew bool) {
+	isNew = c.Roster.Join()
+	if isNew {
+		c.AddEffect(part.Effect{Kind: part.EffectJoined, Name: c.Message.From.Player})
+	}
+	return isNew
+}
+
+func removeMember(c *part.Context, player string) {
+	if c.Roster.Remove(player) {
+		c.AddEffect(part.Effect{Kind: part.EffectLeft, Name: player})
+	}
+}
+
+// tellOthers pushes an event about a player to the other members, outside the stream.
+func tellOthers(c *part.Context, event, player string) {
+	c.AddEffect(part.Effect{Kind: part.EffectAnnounce, Event: event, Payload: part.NewMap().Text("player", player).Payload(), Name: player})
 }
 
 func (r *club) state(c *part.Context) *part.Map {
@@ -308,28 +321,30 @@ func (r *club) state(c *part.Context) *part.Map {
 }
 
 func (r *club) Left(c *part.Context, player string) {
-	c.Broadcast("left", part.NewMap().Text("player", player), part.Except(player))
+	tellOthers(c, "left", player)
 }
 
 func (r *club) Connected(c *part.Context, player string, isConnected bool) {
 	event := map[bool]string{false: "dropped", true: "resumed"}[isConnected]
-	c.Broadcast(event, part.NewMap().Text("player", player), part.Except(player))
+	tellOthers(c, event, player)
 }
 
 func (r *club) Answered(c *part.Context, _ string, status protocol.Code, _ part.Payload) {
 	r.n++
 	c.Changed()
-	c.Broadcast("answered", part.NewMap().Text("status", string(status)))
+	c.PushToStream("answered", part.NewMap().Text("status", string(status)), part.ClassKept)
 }
 
 func (r *club) Timer(c *part.Context, _ string) {
 	if r.n < 2 {
 		panic("not yet")
 	}
-	c.Broadcast("rang", nil)
+	c.PushToStream("rang", nil, part.ClassKept)
 }
 
-func (r *club) Down(c *part.Context, d part.Down) { c.Cast(d.Of, string(d.Reason), nil) }
+func (r *club) Down(c *part.Context, d part.Down) {
+	c.AddEffect(part.Effect{Kind: part.EffectCast, Address: d.Of, Event: string(d.Reason), Payload: part.EmptyMap})
+}
 
 func (*club) Standing(*part.Context) part.Payload { return part.EmptyMap }
 
@@ -337,7 +352,7 @@ func (r *club) Collected(c *part.Context, _ part.TallyRequest, t part.Tally, mis
 	if t.Slots[0] == 13 && r.n == 0 {
 		panic("not now")
 	}
-	c.Broadcast("sum", part.NewMap().Raw("slots", part.PayloadOf(t.Slots[:])).Int("uncounted", int64(missing.Players)))
+	c.PushToStream("sum", part.NewMap().Raw("slots", part.PayloadOf(t.Slots[:])).Int("uncounted", int64(missing.Players)), part.ClassKept)
 }
 
 func (r *club) Snapshot(dst []byte) []byte {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/internal/base/budget"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
@@ -78,7 +79,19 @@ func TestJoin(t *testing.T) {
 
 // The class of an announcement reaches the relays.
 func TestAnnouncement_CarriesClass(t *testing.T) {
+	broadcast := func(event string, options func(text string) []game.Option) game.Handler[game.None, *game.RoomContext] {
+		return game.On(event, func(_ *game.None, c *game.RoomContext, in struct{ Text string }) (game.None, error) {
+			c.Broadcast(event, nil, options(in.Text)...)
+			return game.None{}, nil
+		})
+	}
+
 	run(t, func(t *testing.T, r *rig) {
+		r.games["club"].Room = forRuntime(game.RoomOf(
+			broadcast("latest", func(key string) []game.Option { return []game.Option{game.Latest(key)} }),
+			broadcast("droppable", func(string) []game.Option { return []game.Option{game.Droppable(), game.Except("ann")} }),
+			broadcast("say", func(string) []game.Option { return nil }),
+		))
 		r.ok("ann", "join", nil)
 		for _, tt := range []struct {
 			event, text string

@@ -37,7 +37,7 @@ var only = map[string]struct {
 	"internal/config":  {[]string{"internal/config", "internal/base/address"}, "it is a leaf, so that every command and test can have it"},
 	"game":             {[]string{"protocol", "internal/wire", "internal/part"}, "the API for game authors must not expose the server"},
 	"game/crowd":       {[]string{"game", "protocol", "internal/part"}, "the API for game authors must not expose the server"},
-	"game/monitor":     {[]string{"game", "protocol", "internal/part"}, "the API for game authors must not expose the server"},
+	"game/monitor":     {[]string{"game", "internal/part", "internal/base/sched"}, "the API for game authors must not expose the server"},
 	"game/gametest":    {[]string{"game", "protocol", "internal"}, "it runs the real runtime, and knows no particular game"},
 	"games": {[]string{"game", "games", "protocol"},
 		"the built-in games are examples and must use nothing that an author does not have"},
