@@ -149,7 +149,7 @@ func (c *Context) Defer() Caller {
 //
 // The client gets the text of err, so it must not contain secrets. Reply panics if caller is not a result of [Context.Defer].
 func (c *Context) Reply(caller Caller, v any, err error) {
-	var to part.ReplyTo
+	var to part.Caller
 	var sessionAndKey string
 	if _, scanErr := fmt.Sscanf(string(caller), "%d %t %s", &to.Ref, &to.Client, &sessionAndKey); scanErr != nil {
 		panic(fmt.Sprintf("game: Reply: %.80q is not a result of Defer", caller))
@@ -165,8 +165,8 @@ func (c *Context) Reply(caller Caller, v any, err error) {
 }
 
 // refuseDeferred rejects a deferred call.
-func refuseDeferred(c *part.Context, to part.ReplyTo, code protocol.Code, text string) {
-	c.AddEffect(part.Effect{Kind: part.EffectAnswer, To: to, Answer: part.Failed(code, -1, text)})
+func refuseDeferred(c *part.Context, to part.Caller, code protocol.Code, text string) {
+	c.AddEffect(part.Effect{Kind: part.EffectReply, To: to, Reply: part.Failed(code, -1, text)})
 }
 
 // Option changes who gets a push, or what happens to it when a client reads slowly. [Latest], [Droppable], [To] and [Except] return
@@ -220,7 +220,7 @@ func (c *RoomContext) Send(player string, event AnyName, v any, options ...Optio
 
 // pushOutsideStream pushes to one player, or with "" to all members that the options select.
 func (c *RoomContext) pushOutsideStream(player, event string, v any, options []Option) {
-	e := part.Effect{Kind: part.EffectAnnounce, Event: event, Payload: part.PayloadOf(v), Address: part.Address{Player: player}}
+	e := part.Effect{Kind: part.EffectSend, Event: event, Payload: part.PayloadOf(v), Address: part.Address{Player: player}}
 	for _, o := range options {
 		e.Class = cmp.Or(o.class, e.Class)
 		e.Key = cmp.Or(o.key, e.Key)
@@ -247,7 +247,7 @@ func (c *RoomContext) SetTickInterval(d time.Duration) {
 	if d > 0 {
 		d = max(d, minTickInterval)
 	}
-	c.raw().AddEffect(part.Effect{Kind: part.EffectEvery, After: d})
+	c.raw().AddEffect(part.Effect{Kind: part.EffectTickInterval, After: d})
 }
 
 const minTickInterval = 5 * time.Millisecond

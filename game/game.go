@@ -148,8 +148,8 @@ var (
 )
 
 // errorAnswer returns the reply for an error.
-func errorAnswer(err error) part.Answer {
-	a := part.Answer{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
+func errorAnswer(err error) part.Reply {
+	a := part.Reply{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
 	if r, ok := errors.AsType[*Refusal](err); ok && r.Code != protocol.CodeOK { // the code ok would look like success
 		a.Code = r.Code
 		a.Text = r.Text // the text of the errors that wrap it may be secret

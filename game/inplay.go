@@ -11,8 +11,8 @@ func InPlay[S any](f func(S) bool) Handler[S, *PlayerContext] {
 	return newHandler(handlerID{Kind: "game.InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f })
 }
 
-// IsInPlay implements part.Player.
-func (p *typedPlayer[S]) IsInPlay() bool {
+// InPlay implements part.Player.
+func (p *typedPlayer[S]) InPlay() bool {
 	if p.isInPlay == nil {
 		return false
 	}

@@ -74,14 +74,14 @@ func (r *typedRoom[S]) needsOpening(c *part.Context) bool {
 // takesReservation reports whether a message is a reservation that this kind of room handles. A kind without Lobby can be listed, but the
 // lobby cannot open it.
 func (r *typedRoom[S]) takesReservation(m *part.Message) bool {
-	isReservation := m.Once && m.Event == reserveEvent
+	isReservation := m.IsDeliver && m.Event == reserveEvent
 	return isReservation && (r.onLobbyOpen != nil || !opensRoom(m))
 }
 
 // opensRoom reports whether a message is the one with which a lobby or matchmaker opens a new room.
 func opensRoom(m *part.Message) bool {
-	if !m.Once || m.Event != reserveEvent {
-		return m.Once && (m.Event == matchEvent || m.Event == privateEvent)
+	if !m.IsDeliver || m.Event != reserveEvent {
+		return m.IsDeliver && (m.Event == matchEvent || m.Event == privateEvent)
 	}
 	var in reservation
 	return m.Payload.Decode(&in) == nil && in.IsNew
@@ -101,7 +101,7 @@ type reservation struct {
 	Labels Labels
 	Ticket int  // counts the reservations that the lobby has sent to this room
 	IsNew  bool // the room has to be opened first
-	Caller part.ReplyTo
+	Caller part.Caller
 }
 
 // ownListing is a room's own record of its listing.
@@ -270,7 +270,7 @@ func (c *RoomContext) updateMayHoldMoney() bool {
 	const key = "money"
 	_, isFlagged := c.raw().Entries.Get(listingEvent, key)
 	m := c.raw().Message
-	isPayment := m != nil && m.Once && !strings.HasPrefix(m.Event, ".")
+	isPayment := m != nil && m.IsDeliver && !strings.HasPrefix(m.Event, ".")
 	out := c.raw().Outcome()
 	isPayment = isPayment || slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
 		return e.Kind == part.EffectDeliver && typed.Declares(c, handlerID{Kind: "game.OnDelivered", Name: e.Event})

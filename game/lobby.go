@@ -64,8 +64,8 @@ func putLobbyEntry(c *part.Context, topic string, room lobbyEntry) {
 	listedRooms(c).putWithScore(topic, score, room)
 }
 
-// Call implements part.Room.
-func (l *lobby) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Room.
+func (l *lobby) OnCall(c *part.Context, m *part.Message) {
 	var err error
 	switch hasTickets := l.matchmaker != nil && m.Client; {
 	case hasTickets && (m.Event == queueEvent || m.Event == wishEvent):
@@ -83,7 +83,7 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 	}
 
 	if err != nil {
-		c.Outcome().Answer = errorAnswer(err)
+		c.Outcome().Reply = errorAnswer(err)
 	}
 }
 
@@ -104,7 +104,7 @@ func (l *lobby) handleListingCall(c *part.Context, m *part.Message) error {
 	labels, err := decodeLabels(m)
 	switch {
 	case err != nil:
-	case m.Once && m.Event == listingEvent:
+	case m.IsDeliver && m.Event == listingEvent:
 		err = l.updateListing(c, m)
 	case m.Event == "list":
 		l.replyWithRooms(c, labels)
@@ -204,8 +204,8 @@ func (l *lobby) allocateRoomTopic(c *part.Context) string {
 	return c.Me.Topic + strconv.FormatInt(l.lastRoomID, 36)
 }
 
-// Delivered implements part.Room: a room has given seats, or has rejected them.
-func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
+// OnDelivered implements part.Room: a room has given seats, or has rejected them.
+func (l *lobby) OnDelivered(c *part.Context, d *part.Delivery) {
 	switch d.Event {
 	case matchEvent:
 		finishMatch(c, d)
@@ -238,8 +238,8 @@ func (l *lobby) finishReservation(c *part.Context, d *part.Delivery) {
 	l.sendReservation(c, r)
 }
 
-// Timer implements part.Room.
-func (l *lobby) Timer(c *part.Context, name string) {
+// OnTimer implements part.Room.
+func (l *lobby) OnTimer(c *part.Context, name string) {
 	switch {
 	case name == findersTable:
 		c.Entries.Each(findersTable, func(e part.Entry) bool { c.Entries.Delete(findersTable, e.Key); return true })

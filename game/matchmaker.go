@@ -250,11 +250,11 @@ func pushToPlayer(c *part.Context, player, event string, payload *part.Map) {
 	c.Deliver(part.Address{Player: player, Topic: part.PushTopic}, event, payload)
 }
 
-// Left implements part.Room.
-func (l *lobby) Left(c *part.Context, player string) { l.cancelTicket(c, player) }
+// OnLeave implements part.Room.
+func (l *lobby) OnLeave(c *part.Context, player string) { l.cancelTicket(c, player) }
 
-// Connected implements part.Room.
-func (l *lobby) Connected(c *part.Context, player string, isConnected bool) {
+// OnConnection implements part.Room.
+func (l *lobby) OnConnection(c *part.Context, player string, isConnected bool) {
 	if s, isWaiting := seekers(c).Get(player); isWaiting {
 		s.IsAway = !isConnected
 		putSeeker(c, player, s)

@@ -62,7 +62,7 @@ func (c *Context) Ask(to Address, event AnyName, v any) {
 	name := eventName(event, v)
 	typed.RequireHandler(c, "game.OnReply", name)
 	p := part.OwnPayloadOf(v)
-	c.raw().Call(part.Address(to), name, p, typed.EncodeTag(handlerID{Kind: "game.OnReply", Name: name}, p))
+	c.raw().Ask(part.Address(to), name, p, typed.EncodeTag(handlerID{Kind: "game.OnReply", Name: name}, p))
 }
 
 // OnAsk handles a request sent with [Context.Ask], or by a backend with POST /api/v1/ask. Clients cannot send such requests.

@@ -149,7 +149,7 @@ func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eve
 // player.
 func answerWithError(c *part.Context, err error, handlerHasRun bool) {
 	out := c.Outcome()
-	out.Answer = errorAnswer(err)
+	out.Reply = errorAnswer(err)
 	out.Undo = handlerHasRun || out.Changed || len(out.Effects) > 0
 }
 
@@ -172,11 +172,11 @@ func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
 }
 
 func (p *typedPart[S, C]) handleDeliveryOutcome(ctx C, d *part.Delivery) {
-	p.runOutcomeHandler(ctx, handlerID{Kind: "game.OnDelivered", Name: d.Event}, d.Payload, part.Answer{Code: d.Code, Text: d.Text})
+	p.runOutcomeHandler(ctx, handlerID{Kind: "game.OnDelivered", Name: d.Event}, d.Payload, part.Reply{Code: d.Code, Text: d.Text})
 }
 
 func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
-	a := part.Answer{Code: status, Payload: answer}
+	a := part.Reply{Code: status, Payload: answer}
 	if status != protocol.CodeOK {
 		failure, _ := wire.ParseFailure(answer)
 		a.Text = failure.Message
@@ -185,7 +185,7 @@ func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, 
 	p.runOutcomeHandler(ctx, handler, sent, a)
 }
 
-func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Payload, a part.Answer) {
+func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Payload, a part.Reply) {
 	var err error
 	if a.Code != protocol.CodeOK {
 		err = &Refusal{a.Code, a.Text}

@@ -30,8 +30,8 @@ func (p *typedPlayer[S]) prepareContext(c *part.Context) *PlayerContext {
 	return ctx
 }
 
-// Call implements part.Player.
-func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Player.
+func (p *typedPlayer[S]) OnCall(c *part.Context, m *part.Message) {
 	ctx := p.prepareContext(c)
 	switch h := p.events[m.Event]; {
 	case !m.Client:
@@ -68,7 +68,7 @@ func (p *typedPlayer[S]) handleClientCall(ctx *PlayerContext, m *part.Message, h
 // handleCallFromPart handles a message of another part.
 func (p *typedPlayer[S]) handleCallFromPart(ctx *PlayerContext, m *part.Message) {
 	switch h := p.askHandlers[m.Event]; {
-	case m.Once:
+	case m.IsDeliver:
 		p.handleDurableMessage(ctx, m)
 	case h != nil:
 		p.runHandlerAndReply(ctx, m.Payload, h)
@@ -81,71 +81,71 @@ func (p *typedPlayer[S]) handleCallFromPart(ctx *PlayerContext, m *part.Message)
 	}
 }
 
-// Joined implements part.Player.
-func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
+// OnView implements part.Player.
+func (p *typedPlayer[S]) OnView(c *part.Context, view part.Payload) {
 	if p.view == nil {
 		return
 	}
 	if p.runHandlerAndReply(p.prepareContext(c), view, p.view) {
 		fields := view.Fields()
-		answer := &c.Outcome().Answer
+		answer := &c.Outcome().Reply
 		answer.Payload = completeView(answer.Payload, uint64(fields.Int("offset")), fields.Has(delta.Marker)) // the room wrote it
 	}
 }
 
-// Answered implements part.Player.
-func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
+// OnReply implements part.Player.
+func (p *typedPlayer[S]) OnReply(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	p.handleAnswer(p.prepareContext(c), tag, status, answer)
 }
 
-// Timer implements part.Player.
-func (p *typedPlayer[S]) Timer(c *part.Context, name string) {
+// OnTimer implements part.Player.
+func (p *typedPlayer[S]) OnTimer(c *part.Context, name string) {
 	p.runHandlerOrMarkUnknown(p.prepareContext(c), p.timers[name])
 }
 
-// Delivered implements part.Player.
-func (p *typedPlayer[S]) Delivered(c *part.Context, d *part.Delivery) {
+// OnDelivered implements part.Player.
+func (p *typedPlayer[S]) OnDelivered(c *part.Context, d *part.Delivery) {
 	p.handleDeliveryOutcome(p.prepareContext(c), d)
 }
 
-// Down implements part.Player.
-func (p *typedPlayer[S]) Down(c *part.Context, d part.Down) {
+// OnDown implements part.Player.
+func (p *typedPlayer[S]) OnDown(c *part.Context, d part.Down) {
 	p.handleMonitorDown(p.prepareContext(c), d)
 }
 
-// Left implements part.Player.
-func (p *typedPlayer[S]) Left(c *part.Context, _ string) {
+// OnLeave implements part.Player.
+func (p *typedPlayer[S]) OnLeave(c *part.Context, _ string) {
 	p.runHandlerAndSave(p.prepareContext(c), p.onLeave)
 }
 
-// Expiring implements part.Player.
-func (p *typedPlayer[S]) Expiring(c *part.Context) {
+// OnClose implements part.Player.
+func (p *typedPlayer[S]) OnClose(c *part.Context) {
 	p.runHandlerAndSave(p.prepareContext(c), p.onClose)
 }
 
-// Session implements part.Player.
-func (p *typedPlayer[S]) Session(c *part.Context, isOnline bool) {
+// OnSession implements part.Player.
+func (p *typedPlayer[S]) OnSession(c *part.Context, isOnline bool) {
 	p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { p.onSession(s, ctx, isOnline) })
 }
 
-// StandingReceived implements part.Player.
-func (p *typedPlayer[S]) StandingReceived(c *part.Context) {
+// OnStanding implements part.Player.
+func (p *typedPlayer[S]) OnStanding(c *part.Context) {
 	if p.hooks.OnStanding == nil && p.foreign != nil { // the read-only hooks that follow cannot migrate the state
 		p.Upgrade(c)
 	}
 	p.runHandlerAndSave(p.prepareContext(c), p.hooks.OnStanding)
 }
 
-// DerivePushes implements part.Player.
-func (p *typedPlayer[S]) DerivePushes(c *part.Context, since *part.SharedValue) {
+// DerivedPushes implements part.Player.
+func (p *typedPlayer[S]) DerivedPushes(c *part.Context, since *part.SharedValue) {
 	p.hooks.DerivedPushes(&p.state, p.prepareContext(c), since)
 	if slices.ContainsFunc(c.Outcome().Effects, func(e part.Effect) bool { return e.Kind != part.EffectPush }) {
 		panic("game: DerivedPushes may only push: use OnStanding for timers and messages")
 	}
 }
 
-// Query implements part.Player.
-func (p *typedPlayer[S]) Query(c *part.Context, event string, arg *part.SharedValue, result *part.QueryResult) {
+// OnQuery implements part.Player.
+func (p *typedPlayer[S]) OnQuery(c *part.Context, event string, arg *part.SharedValue, result *part.Accumulator) {
 	f := p.hooks.OnQuery[event]
 	if f == nil { // another version of the game has asked
 		result.Failed++

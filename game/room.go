@@ -47,8 +47,8 @@ func (c *RoomContext) seating() Seating {
 	return typed.RoomOf(c).(interface{ currentSeating() Seating }).currentSeating()
 }
 
-// Call implements part.Room.
-func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Room.
+func (r *typedRoom[S]) OnCall(c *part.Context, m *part.Message) {
 	ctx := r.prepareContext(c, m.From.Player)
 	switch {
 	case r.needsOpening(c) && !opensRoom(m):
@@ -60,18 +60,18 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
-	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
+	case m.IsDeliver && m.Event == matchEvent && r.matchmaker != nil:
 		r.createOrUpgradeState(ctx)
 		if err := r.beginMatch(ctx, decodeMatch(m.Payload)); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
-	case m.Once && m.Event == privateEvent && r.onPrivateOpen != nil:
+	case m.IsDeliver && m.Event == privateEvent && r.onPrivateOpen != nil:
 		if err := r.openPrivateRoom(ctx, decodeReservation(m.Payload)); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
-	case m.Once:
+	case m.IsDeliver:
 		r.handleDurableMessage(ctx, m)
 	case !m.Client && r.askHandlers[m.Event] != nil:
 		r.runHandlerAndReply(ctx, m.Payload, r.askHandlers[m.Event])
@@ -136,7 +136,7 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 		answerWithError(c, Refuse(protocol.CodeForbidden, "only a player's client can join"), false)
 		return
 	}
-	c.Outcome().Answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: r.View(c, ctx.player)}
+	c.Outcome().Reply = part.Reply{Set: true, Code: protocol.CodeOK, Payload: r.View(c, ctx.player)}
 }
 
 // addMember makes the sender of the message a member, whose client gets the room's pushes from now on. It returns false if the sender is a
@@ -198,15 +198,15 @@ func (r *typedRoom[S]) runOnLeaveUnlessSpectator(ctx *RoomContext, group string)
 	}
 }
 
-// Left implements part.Room.
-func (r *typedRoom[S]) Left(c *part.Context, player string) {
+// OnLeave implements part.Room.
+func (r *typedRoom[S]) OnLeave(c *part.Context, player string) {
 	ctx := r.prepareContext(c, player)
 	r.handleSessionEnd(ctx, ctx.Group(player))
 	ctx.syncListingToLobby()
 }
 
-// Timer implements part.Room.
-func (r *typedRoom[S]) Timer(c *part.Context, name string) {
+// OnTimer implements part.Room.
+func (r *typedRoom[S]) OnTimer(c *part.Context, name string) {
 	ctx := r.prepareContext(c, "")
 	switch name {
 	case invitationsTable:
@@ -219,36 +219,36 @@ func (r *typedRoom[S]) Timer(c *part.Context, name string) {
 	ctx.syncListingToLobby()
 }
 
-// Tick implements part.Room.
-func (r *typedRoom[S]) Tick(c *part.Context) {
+// OnTick implements part.Room.
+func (r *typedRoom[S]) OnTick(c *part.Context) {
 	ctx := r.prepareContext(c, "")
 	r.runHandlerAndSave(ctx, r.onTick)
 	ctx.syncListingToLobby()
 }
 
-// Delivered implements part.Room.
-func (r *typedRoom[S]) Delivered(c *part.Context, d *part.Delivery) {
+// OnDelivered implements part.Room.
+func (r *typedRoom[S]) OnDelivered(c *part.Context, d *part.Delivery) {
 	ctx := r.prepareContext(c, "")
 	r.handleDeliveryOutcome(ctx, d)
 	ctx.syncListingToLobby()
 }
 
-// Answered implements part.Room.
-func (r *typedRoom[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
+// OnReply implements part.Room.
+func (r *typedRoom[S]) OnReply(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	ctx := r.prepareContext(c, "")
 	r.handleAnswer(ctx, tag, status, answer)
 	ctx.syncListingToLobby()
 }
 
-// Down implements part.Room.
-func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
+// OnDown implements part.Room.
+func (r *typedRoom[S]) OnDown(c *part.Context, d part.Down) {
 	ctx := r.prepareContext(c, "")
 	r.handleMonitorDown(ctx, d)
 	ctx.syncListingToLobby()
 }
 
-// Collected implements part.Room. The handler is missing if the code has changed since the collection began.
-func (r *typedRoom[S]) Collected(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
+// OnTally implements part.Room. The handler is missing if the code has changed since the collection began.
+func (r *typedRoom[S]) OnTally(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	ctx := r.prepareContext(c, "")
 	hook := r.hooks.OnTally
 	if request.IsQuery() {
@@ -267,8 +267,8 @@ func (*typedRoom[S]) HasBranchMembers() bool { return false }
 // HoldsClock implements part.Room. A game's own room part cannot stop the play clock.
 func (*typedRoom[S]) HoldsClock() bool { return false }
 
-// Stoppage implements part.Room.
-func (r *typedRoom[S]) Stoppage(c *part.Context, stoppage part.Stoppage) {
+// OnStoppage implements part.Room.
+func (r *typedRoom[S]) OnStoppage(c *part.Context, stoppage part.Stoppage) {
 	ctx := r.prepareContext(c, "")
 	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.hooks.OnStoppage(s, ctx, stoppage) })
 	ctx.syncListingToLobby()
@@ -282,24 +282,24 @@ func (r *typedRoom[S]) Status() (status part.Status) {
 	return status
 }
 
-// Replay implements part.Room.
-func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
+// OnReplay implements part.Room.
+func (r *typedRoom[S]) OnReplay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {
 		return f(&r.state, r.prepareContext(c, ""), old, offset == c.StreamOffset())
 	}
 	return old
 }
 
-// Expiring implements part.Room.
-func (r *typedRoom[S]) Expiring(c *part.Context) {
+// OnClose implements part.Room.
+func (r *typedRoom[S]) OnClose(c *part.Context) {
 	ctx := r.prepareContext(c, "")
 	r.runHandlerAndSave(ctx, r.onClose)
 	ctx.Unlist()
 	ctx.syncListingToLobby()
 }
 
-// Connected implements part.Room.
-func (r *typedRoom[S]) Connected(c *part.Context, player string, isConnected bool) {
+// OnConnection implements part.Room.
+func (r *typedRoom[S]) OnConnection(c *part.Context, player string, isConnected bool) {
 	if ctx := r.prepareContext(c, player); ctx.Group(player) != Spectators {
 		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onConnection(s, ctx, isConnected) })
 		ctx.syncListingToLobby()

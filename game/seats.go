@@ -15,7 +15,7 @@ import (
 // learns that a moment later, before the room's next reply.
 //
 // Of the handlers for [Members], in either part, spectators can call only those of [Read]. Handlers for [Anyone] or a [Role] admit them.
-const Spectators = part.SpectatorGroup
+const Spectators = part.Spectators
 
 // OnSpectate is [OnJoin] for [Spectators]: it gets the payload of "join", and an error rejects the spectator. Without it, anybody may watch
 // while [Seating] has room, even a player whom OnJoin would reject. [RoomOf] panics if the room has OnSpectate but no [Seats].

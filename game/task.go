@@ -53,7 +53,7 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	}
 
 	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, arg)
-	ctx.raw().AddEffect(part.Effect{Kind: part.EffectGo, Event: name, Payload: arg, Name: tag})
+	ctx.raw().AddEffect(part.Effect{Kind: part.EffectStartTask, Event: name, Payload: arg, Name: tag})
 	return nil
 }
 
@@ -62,7 +62,7 @@ const maxTaskArgBytes = 16 << 10
 // Stop cancels this part's tasks with this argument. OnResult does not run for them.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, Event[In](t.Name).encodeForPart(in))
-	c.baseContext().raw().AddEffect(part.Effect{Kind: part.EffectStop, Name: tag})
+	c.baseContext().raw().AddEffect(part.Effect{Kind: part.EffectStopTask, Name: tag})
 }
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.

@@ -88,7 +88,7 @@ func OnQueryResult[S, In any, E game.Name[In]](event E, f func(*S, *game.RoomCon
 func OnQuery[S, In any, E game.Name[In]](event E, f func(S, *game.PlayerContext, In, Accumulator)) game.Handler[S, *game.PlayerContext] {
 	typed.MustCodec[In](string(event), codec.Own)
 	return newHook("OnQuery", string(event), func(l *typed.Hooks[S, *game.PlayerContext]) {
-		l.OnQuery[string(event)] = func(s *S, c *game.PlayerContext, arg *part.SharedValue, sum *part.QueryResult) {
+		l.OnQuery[string(event)] = func(s *S, c *game.PlayerContext, arg *part.SharedValue, sum *part.Accumulator) {
 			f(*s, c, *typed.DecodeShared[In](arg), Accumulator{result: sum, player: c.Player()})
 		}
 	})
@@ -96,7 +96,7 @@ func OnQuery[S, In any, E game.Name[In]](event E, f func(S, *game.PlayerContext,
 
 // Accumulator collects what one player adds to a query. It is valid only during the handler.
 type Accumulator struct {
-	result *part.QueryResult
+	result *part.Accumulator
 	player string
 }
 

@@ -125,7 +125,7 @@ func Add(c *game.PlayerContext, round string, slot int, n int64) bool {
 // SetScore replaces the player's score in a round; a negative score removes it. It returns false like [Add], and panics if the label
 // exceeds 128 bytes.
 func SetScore(c *game.PlayerContext, round string, score int32, label string) bool {
-	return typed.Raw(c).Tallies.Score(c.Topic(), checkRound(round), part.Scored{Player: c.Player(), Label: checkLabel(label), Score: score})
+	return typed.Raw(c).Tallies.SetScore(c.Topic(), checkRound(round), part.Scored{Player: c.Player(), Label: checkLabel(label), Score: score})
 }
 
 func checkLabel(label string) string {

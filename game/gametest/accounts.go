@@ -53,7 +53,7 @@ func (w *World) runCommand(c accounts.Command) protocol.Code {
 	w.tb.Helper()
 	w.lastID++
 	c.ID = w.lastID
-	deadline := w.Now().Add(part.CallTimeout)
+	deadline := w.Now().Add(part.AskTimeout)
 	for pause := time.Duration(0); ; pause = time.Second {
 		result, _ := c.Attempt(w.applyCommand) // applyCommand does not fail
 		if result.IsFinal() || !w.Now().Before(deadline) {
@@ -65,7 +65,7 @@ func (w *World) runCommand(c accounts.Command) protocol.Code {
 
 func (w *World) applyCommand(c accounts.Command) (accounts.Result, error) {
 	w.runUntilIdle()
-	w.nodeReply = part.Answer{}
+	w.nodeReply = part.Reply{}
 	w.deliverToEntity(c.NodeCall(0))
 	w.runUntilIdle()
 	return accounts.ResultOf(w.nodeReply), nil

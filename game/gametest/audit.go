@@ -16,7 +16,7 @@ func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 	}
 
 	for i := range out.Effects {
-		if e := &out.Effects[i]; e.Name != "" && (e.Kind == part.EffectMonitor || e.Kind == part.EffectMonitorWorker) {
+		if e := &out.Effects[i]; e.Name != "" && (e.Kind == part.EffectWatch || e.Kind == part.EffectWatchWorker) {
 			w.addMonitoredNode(e.Name)
 		}
 	}

@@ -44,7 +44,7 @@ func (w *World) Call(from, to game.Address, event string, payload any) (protocol
 // Start is Call without waiting for the reply.
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
 	w.lastID++
-	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
+	p := &Pending{world: w, deadline: w.Now().Add(part.AskTimeout)}
 	e := envelope.NewCall(envelope.Call, envelope.KeyOf(part.Address(from)), from.Topic, part.Address(to), event, w.encodePayload(payload))
 	e.Ref = 1<<63 + w.lastID
 	w.interceptors[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) {

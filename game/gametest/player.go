@@ -108,7 +108,7 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.Resume()
 	p.lastRef++
 
-	call := &Pending{world: p.world, deadline: p.world.Now().Add(part.CallTimeout)}
+	call := &Pending{world: p.world, deadline: p.world.Now().Add(part.AskTimeout)}
 	if p.conn == 0 {
 		call.code, call.payload = p.goaway.Code, wire.AppendFailure(nil, p.goaway.Reason, -1)
 	} else if err := p.enqueueCall(p.lastRef, topic, event, payload); err != nil {

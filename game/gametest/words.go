@@ -23,7 +23,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 	}
 
 	for _, g := range p.world.games {
-		for _, wd := range g.Words {
+		for _, wd := range g.TextCommands {
 			if wd.Name != word {
 				continue
 			}
@@ -49,12 +49,12 @@ type wordMemory struct {
 	topic  string
 }
 
-// Pushed implements part.Memory.
+// Pushed implements part.TextHistory.
 func (m wordMemory) Pushed(event string) part.Payload {
 	return m.player.lastPushes[m.topic+" "+event]
 }
 
-// Replied implements part.Memory.
+// Replied implements part.TextHistory.
 func (m wordMemory) Replied(event string) part.Payload {
 	return m.player.lastReplies[m.topic+" "+event]
 }

@@ -48,8 +48,8 @@ type World struct {
 	interceptors   map[answerID]func(*envelope.Envelope)
 	runningTasks   map[answerID]*runningTask
 	watchedWorkers map[workerID]*watchedWorker
-	lastID         uint64      // the last id given to a connection, or to a call that the test made
-	nodeReply      part.Answer // the reply to the last envelope.NodeCall
+	lastID         uint64     // the last id given to a connection, or to a call that the test made
+	nodeReply      part.Reply // the reply to the last envelope.NodeCall
 	panics         int
 	symptoms       symptoms
 	random         *rand.PCG

@@ -8,7 +8,7 @@ import (
 
 // Locate returns the name of the node that runs a part now, or "" during a failover.
 func Locate(c game.AnyContext, a game.Address) string {
-	node, _ := typed.Raw(c).Cluster.Where(part.Address(a))
+	node, _ := typed.Raw(c).Cluster.Locate(part.Address(a))
 	return node
 }
 
@@ -17,7 +17,7 @@ func Locate(c game.AnyContext, a game.Address) string {
 func Find(c game.AnyContext, player string) {
 	typed.RequireHandler(c, onFound.Kind, "")
 	entity := part.Address{Player: player} // without a topic, the player's entity replies instead of one of its parts
-	typed.Raw(c).Call(entity, "find", nil, typed.EncodeTag(onFound, game.Encode(player)))
+	typed.Raw(c).Ask(entity, "find", nil, typed.EncodeTag(onFound, game.Encode(player)))
 }
 
 // OnFound gets the result of [Find]. err is not_found without a session, or unavailable after 5 s.

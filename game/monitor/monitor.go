@@ -32,7 +32,7 @@ type Down struct {
 func OnDown[S any, C game.AnyContext](f func(*S, C, Down)) (h game.Handler[S, C]) {
 	typed.Declare(&h, onDown, func(l *typed.Hooks[S, C]) {
 		l.OnDown = func(s *S, c C, d part.Down) {
-			f(s, c, Down{Monitor: d.Ref, Of: game.Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
+			f(s, c, Down{Monitor: d.Monitor, Of: game.Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
 		}
 	})
 	return h
@@ -44,20 +44,20 @@ var onDown = typed.HandlerID{Kind: "monitor.OnDown"}
 // it. It returns the monitor's id, for [Unwatch] and [Down.Monitor]. It fails beyond 1,024 monitors of one player or room, and panics if
 // the part has no OnDown.
 func Watch(c game.AnyContext, a game.Address) (monitor uint64, err error) {
-	return watch(c, part.Effect{Kind: part.EffectMonitor, Address: part.Address(a)})
+	return watch(c, part.Effect{Kind: part.EffectWatch, Address: part.Address(a)})
 }
 
 // WatchNode is Watch for a node. The node is down when the cluster continues without it: it was killed, stopped responding or was drained.
 // A restarted node with the same name counts as a different node.
 func WatchNode(c game.AnyContext, name string) (monitor uint64, err error) {
-	return watch(c, part.Effect{Kind: part.EffectMonitor, Name: name})
+	return watch(c, part.Effect{Kind: part.EffectWatch, Name: name})
 }
 
 // WatchWorker is Watch for one worker of a node, counted from 0. The worker is down when its node is, and when it has died outside a
 // handler. In the second case the node has restarted the worker with its players and rooms, which do not count as down. A worker that does
 // not exist is down at once. If the worker dies before its node has learned of the monitor, the part is not told.
 func WatchWorker(c game.AnyContext, node string, worker int) (monitor uint64, err error) {
-	return watch(c, part.Effect{Kind: part.EffectMonitorWorker, Name: node, Worker: worker})
+	return watch(c, part.Effect{Kind: part.EffectWatchWorker, Name: node, Worker: worker})
 }
 
 // maxMonitors applies to an entity, so the parts of one player share it.
@@ -81,5 +81,5 @@ func watch(c game.AnyContext, e part.Effect) (uint64, error) {
 
 // Unwatch removes a monitor of this part. [OnDown] does not run for it any more.
 func Unwatch(c game.AnyContext, monitor uint64) {
-	typed.Raw(c).AddEffect(part.Effect{Kind: part.EffectDemonitor, Ref: monitor})
+	typed.Raw(c).AddEffect(part.Effect{Kind: part.EffectUnwatch, Ref: monitor})
 }

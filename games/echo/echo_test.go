@@ -48,8 +48,8 @@ func TestEcho_DoesNotAllocate(t *testing.T) {
 	echo := g.Player("").New()
 	got := testing.AllocsPerRun(1000, func() {
 		*c.Begin() = part.Frame{Message: m, Wants: true}
-		echo.Call(c, m)
-		n += len(c.Outcome().Answer.Payload)
+		echo.OnCall(c, m)
+		n += len(c.Outcome().Reply.Payload)
 	})
 	if got != 0 || n == 0 {
 		t.Errorf("allocations = %v, reply bytes = %d; want 0 and more than 0", got, n)

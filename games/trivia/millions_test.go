@@ -228,10 +228,10 @@ type either struct {
 	stand part.Player
 }
 
-func (e *either) Call(c *part.Context, m *part.Message) {
+func (e *either) OnCall(c *part.Context, m *part.Message) {
 	if m.Event == "roar" {
-		e.stand.Call(c, m)
+		e.stand.OnCall(c, m)
 	} else {
-		e.Player.Call(c, m)
+		e.Player.OnCall(c, m)
 	}
 }

@@ -59,7 +59,7 @@ Exits on bye or at the end of the input.`,
 // terminalPlayer is a person at a terminal.
 type terminalPlayer struct {
 	client *client.Client
-	words  map[string]part.Word
+	words  map[string]part.TextCommand
 	topic  string // the topic that was joined last; only the goroutine that reads commands uses it
 
 	mu           sync.Mutex // guards the fields below
@@ -69,9 +69,9 @@ type terminalPlayer struct {
 
 // play reads commands from the input and prints what comes from the server, until the input ends.
 func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic string) error {
-	p := &terminalPlayer{out: e.Stdout, words: map[string]part.Word{}, lastPayloads: map[string]part.Payload{}}
+	p := &terminalPlayer{out: e.Stdout, words: map[string]part.TextCommand{}, lastPayloads: map[string]part.Payload{}}
 	for _, g := range e.Games {
-		for _, w := range g.Words {
+		for _, w := range g.TextCommands {
 			p.words[w.Name] = w
 		}
 	}

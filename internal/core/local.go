@@ -246,8 +246,8 @@ func (p clusterInfo) Island() (name string, hasQuorum bool) { return p.opt.Name,
 // IsIsland implements part.Cluster.
 func (p clusterInfo) IsIsland() bool { return p.opt.IsIsland }
 
-// Where implements part.Cluster.
-func (p clusterInfo) Where(a part.Address) (node string, here bool) {
+// Locate implements part.Cluster.
+func (p clusterInfo) Locate(a part.Address) (node string, here bool) {
 	owner, _ := p.router.Table().OwnerOf(shard.PartitionOf(envelope.KeyOf(a)))
 	return owner.Name, owner == p.router.Self()
 }

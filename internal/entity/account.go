@@ -14,7 +14,7 @@ const AccountTopic = "player:account"
 // AccountHost is the Host of a player, which can be linked and erased.
 type AccountHost interface {
 	// InterceptDelivery returns the outcome of a durable message (Deliver) that must not reach game code. It returns nil for all others.
-	InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer
+	InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Reply
 	// AccountDelivered gets the outcome of DeliverToAccount, once.
 	AccountDelivered(m *deliver.Sent)
 	// IsDrained reports whether the player is being erased, and the erasure no longer waits for replies and tasks. A late result must then be

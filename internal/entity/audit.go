@@ -15,7 +15,7 @@ func (r *Runtime) auditCall(out *part.Outcome) {
 	}
 
 	call := logging.RoleCall{Player: c.Message.From.Player, Role: part.RoleName(c.Message.Role), Topic: c.Me.Topic,
-		Event: c.Message.Event, Outcome: string(out.Answer.Code), Note: c.Audit.Note}
+		Event: c.Message.Event, Outcome: string(out.Reply.Code), Note: c.Audit.Note}
 	if out.Deferred || out.Forward {
 		call.Outcome = "deferred"
 	}

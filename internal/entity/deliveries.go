@@ -106,7 +106,7 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, 
 
 	isFull := r.deliveries.IsFull()
 	out := deliveryOutbox{Runtime: r, isAnswer: true}
-	r.ensureDeliveryEndpoint().Receive(&r.local.Change, w.Now(), r.Key, batch, out, func(m *deliver.Incoming) part.Answer {
+	r.ensureDeliveryEndpoint().Receive(&r.local.Change, w.Now(), r.Key, batch, out, func(m *deliver.Incoming) part.Reply {
 		if isFull {
 			return receiverFull
 		}
@@ -120,7 +120,7 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, 
 
 // executeIncomingMessage executes one message. isUnknown reports that the message was rejected only because this version of the game does
 // not know its topic, event or keys, or cannot read the state. Another version might accept it.
-func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, isUnsaved bool) (a part.Answer, isUnknown bool) {
+func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, isUnsaved bool) (a part.Reply, isUnknown bool) {
 	if !r.isRoom {
 		if outcome := r.host.(AccountHost).InterceptDelivery(w, m); outcome != nil {
 			return *outcome, false
@@ -166,7 +166,7 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, i
 	}
 
 	r.Execute(w, p, out)
-	return out.Answer, r.local.Context.Outcome().IsUnknown
+	return out.Reply, r.local.Context.Outcome().IsUnknown
 }
 
 // handleDeliveryOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
@@ -235,7 +235,7 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 		if m.IsDurable {
 			c.Durable()
 		}
-		p.Impl().Delivered(c, &m.Delivery)
+		p.Impl().OnDelivered(c, &m.Delivery)
 		isKept = c.Outcome().IsDeadLetter
 	})
 

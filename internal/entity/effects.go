@@ -27,26 +27,26 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectExpire:
 			r.Timers.SetPeriod(p.Scope(), actor.Expiry, w.Now(), e.After)
 			r.dirty |= dirtyTimers
-		case part.EffectEvery:
+		case part.EffectTickInterval:
 			if r.Timers.Period(p.Scope(), actor.Tick) != e.After { // otherwise the ticks keep their schedule
 				r.Timers.SetPeriod(p.Scope(), actor.Tick, w.Now(), e.After)
 				r.dirty |= dirtyTimers
 			}
 		case part.EffectClose:
 			r.closing = p
-		case part.EffectCall:
+		case part.EffectAsk:
 			r.sendCallOfPart(w, p, e)
 		case part.EffectCast:
 			r.Outbox.Route(new(r.envelopeForEffect(envelope.Cast, p, e)))
 		case part.EffectDeliver:
 			r.queueDurableMessage(w, p, e, out.Durable)
-		case part.EffectGo:
+		case part.EffectStartTask:
 			r.startTask(w, &awaitedAnswer{topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
-		case part.EffectStop:
+		case part.EffectStopTask:
 			r.stopTasks(p.Topic, e.Name)
-		case part.EffectMonitor, part.EffectMonitorWorker:
+		case part.EffectWatch, part.EffectWatchWorker:
 			r.EnsureMonitors().Watch(&r.local.Change, r.deps.Replica.Router.Table(), p.Scope(), e)
-		case part.EffectDemonitor:
+		case part.EffectUnwatch:
 			r.Monitors.Unwatch(&r.local.Change, r.Key, p.Scope(), e.Ref, &r.Outbox)
 		default:
 			if !r.host.Execute(w, p, e) {
@@ -121,7 +121,7 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 				result = r.closeAndDeletePart(w, p)
 			}
 		case !r.deliveries.IsFull():
-			result = r.invoke(w, p, part.Handler{Kind: part.OnTimer, Name: t.Name}, func(c *part.Context) { p.Impl().Timer(c, t.Name) })
+			result = r.invoke(w, p, part.Handler{Kind: part.OnTimer, Name: t.Name}, func(c *part.Context) { p.Impl().OnTimer(c, t.Name) })
 		}
 
 		retryAt := r.nextHandlerRetryTime(w)
@@ -153,7 +153,7 @@ func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) 
 	r.isTicking = true
 	defer func() { r.isTicking = false }()
 	r.Invoke(w, p, part.Handler{Kind: part.OnTick}, func(c *part.Context) {
-		p.Room.Tick(c)
+		p.Room.OnTick(c)
 		c.Changed()
 	})
 }

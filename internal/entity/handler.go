@@ -43,7 +43,7 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 }
 
 // QuarantineRefusal returns the reply for callers while the entity is in quarantine, and otherwise nil.
-func (r *Runtime) QuarantineRefusal(w *shard.Worker) *part.Answer {
+func (r *Runtime) QuarantineRefusal(w *shard.Worker) *part.Reply {
 	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
 		return new(part.Failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"))
 	}
@@ -60,7 +60,7 @@ func (r *Runtime) sendingPlayer() string {
 }
 
 // senderQuarantineRefusal returns the reply for a player whom this room has put into quarantine, and otherwise nil.
-func (r *Runtime) senderQuarantineRefusal(w *shard.Worker) *part.Answer {
+func (r *Runtime) senderQuarantineRefusal(w *shard.Worker) *part.Reply {
 	if until := r.senderQuarantines.Until(r.sendingPlayer()); until.After(w.Now()) {
 		return new(part.Failed(protocol.CodeUnavailable, until.Sub(w.Now()), "quarantined after repeated failures of your messages"))
 	}
@@ -77,7 +77,7 @@ func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
 	r.local.supervisor.begin(r, p, handlerOf(r.local.Context.Message))
 	out := r.runAndCommitCall(w, p)
-	r.local.supervisor.end(resultOf(out), out.Answer.Text)
+	r.local.supervisor.end(resultOf(out), out.Reply.Text)
 
 	if audit := &r.local.Context.Audit; audit.IsWanted && audit.IsOn {
 		r.auditCall(out)
@@ -98,7 +98,7 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	}
 
 	bytesBefore := r.stateBytes(p.Snapshot)
-	if failure := r.runGuarded(w, p, func(c *part.Context) { p.Impl().Call(c, c.Message) }); failure != nil {
+	if failure := r.runGuarded(w, p, func(c *part.Context) { p.Impl().OnCall(c, c.Message) }); failure != nil {
 		return r.failureOutcome(failure)
 	}
 
@@ -116,9 +116,9 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	}
 
 	r.commitHandlerChanges(w, p, out)
-	if !out.Answer.Set {
-		out.Answer.Set = true
-		out.Answer.Code = protocol.CodeOK
+	if !out.Reply.Set {
+		out.Reply.Set = true
+		out.Reply.Code = protocol.CodeOK
 	}
 	return out
 }
@@ -130,18 +130,18 @@ func resultOf(out *part.Outcome) protocol.Code {
 	case out.Deferred:
 		return handlers.Deferred
 	}
-	return out.Answer.Code
+	return out.Reply.Code
 }
 
 func handlerOf(m *part.Message) part.Handler {
-	if m.Once {
+	if m.IsDeliver {
 		return part.Handler{Kind: part.OnDeliver, Name: m.Event}
 	}
 	return part.Handler{Kind: part.OnCall, Name: m.Event}
 }
 
-func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
-	r.local.failure.Answer = *a
+func (r *Runtime) failureOutcome(a *part.Reply) *part.Outcome {
+	r.local.failure.Reply = *a
 	r.local.failure.MayChange = false
 	return &r.local.failure
 }
@@ -156,19 +156,19 @@ var (
 )
 
 // errorReplyIfRollbackNeeded returns the reply if the handler of a call has to be rolled back, and otherwise nil.
-func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
+func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Reply {
 	m := r.local.Context.Message
 	switch {
 	case out.IsParked:
 		return &afterCutOff
 	case out.Durable && (r.local.Context.IsUnsaved || r.deps.Replica.CheckStorable(r.Key) != nil):
 		return &noStore
-	case out.MayChange && out.Answer.Set && r.IsInDoubt(out.Answer.Code):
+	case out.MayChange && out.Reply.Set && r.IsInDoubt(out.Reply.Code):
 		return &replica.InDoubt
-	case out.HasDelivered && r.deliveries.IsFullFor(out.Effects, m.Once):
+	case out.HasDelivered && r.deliveries.IsFullFor(out.Effects, m.IsDeliver):
 		return &receiverFull
 	case out.Undone(m):
-		return &out.Answer
+		return &out.Reply
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func (r *Runtime) PartOf(topic string) *Part {
 
 // Run calls a handler after Begin, and commits nothing. If the handler panics or exceeds a limit, Run rolls it back and returns the reply
 // for its caller.
-func (r *Runtime) Run(w *shard.Worker, p *Part, h part.Handler, handle func(c *part.Context)) (failure *part.Answer) {
+func (r *Runtime) Run(w *shard.Worker, p *Part, h part.Handler, handle func(c *part.Context)) (failure *part.Reply) {
 	r.local.supervisor.begin(r, p, h)
 	if failure = r.runGuarded(w, p, handle); failure != nil {
 		r.local.supervisor.end(failure.Code, failure.Text)
@@ -259,7 +259,7 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, h part.Handler, handle func(c *p
 	return failure
 }
 
-func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Context)) (failure *part.Answer) {
+func (r *Runtime) runGuarded(w *shard.Worker, p *Part, handle func(c *part.Context)) (failure *part.Reply) {
 	c := &r.local.Context
 	if p.isUnreadable {
 		return &cannotRead

@@ -19,7 +19,7 @@ var (
 )
 
 // IsMemoryRefusal reports whether a reply is a rejection by the memory budget.
-func IsMemoryRefusal(a *part.Answer) bool {
+func IsMemoryRefusal(a *part.Reply) bool {
 	return a.Code == protocol.CodeBusy && slices.Contains([]string{HoldsTooMuch.Text, stateTooLarge.Text, NoMemory.Text}, a.Text)
 }
 
@@ -33,7 +33,7 @@ func (r *Runtime) stateBytes(snapshot []byte) int {
 
 // vetoHandler returns a rejection if the handler of a call has exceeded a limit, such as the memory budget, and otherwise nil. bytesBefore
 // is stateBytes before the handler.
-func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part.Answer {
+func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part.Reply {
 	if !out.Changed && !out.Forward && len(out.Effects) == 0 {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 		}
 
 		p := r.PartOf(scope)
-		switch r.invoke(w, p, part.Handler{Kind: part.OnDown}, func(c *part.Context) { p.Impl().Down(c, d) }) {
+		switch r.invoke(w, p, part.Handler{Kind: part.OnDown}, func(c *part.Context) { p.Impl().OnDown(c, d) }) {
 		case resultFailed, resultUndone, resultHeld:
 			r.Monitors.Requeue(&r.local.Change, scope, d, r.nextHandlerRetryTime(w))
 		case resultUnknown:

@@ -11,7 +11,7 @@ import (
 )
 
 // ReplyToNode replies to the envelope.NodeCall ref. Such a reply is not cached, so a node's calls must be idempotent.
-func (r *Runtime) ReplyToNode(ref uint64, a part.Answer) {
+func (r *Runtime) ReplyToNode(ref uint64, a part.Reply) {
 	r.Outbox.ToNode(r.deps.Replica.Router.Self(), new(envelope.NewNodeReply(ref, a)))
 }
 
@@ -26,7 +26,7 @@ func (r *Runtime) AnswerBackendAsk(w *shard.Worker, p *Part, call *envelope.Enve
 	r.ReplyToNode(call.Ref, r.runBackendAsk(w, p, call))
 }
 
-func (r *Runtime) runBackendAsk(w *shard.Worker, p *Part, call *envelope.Envelope) part.Answer {
+func (r *Runtime) runBackendAsk(w *shard.Worker, p *Part, call *envelope.Envelope) part.Reply {
 	if p == nil || !p.HasSnapshot || r.isClosing(p) {
 		return noState
 	}
@@ -38,16 +38,16 @@ func (r *Runtime) runBackendAsk(w *shard.Worker, p *Part, call *envelope.Envelop
 	f := r.Begin(w, p)
 	f.Message = m
 	f.Wants = true
-	if failure := r.Run(w, p, handlerOf(m), func(c *part.Context) { p.Impl().Call(c, m) }); failure != nil {
+	if failure := r.Run(w, p, handlerOf(m), func(c *part.Context) { p.Impl().OnCall(c, m) }); failure != nil {
 		return *failure
 	}
 
 	defer r.rollBackPart(p) // the handler gets a copy of the state, but that shares its maps and slices
 	out := r.local.Context.Outcome()
-	if out.Deferred || !out.Answer.Set {
+	if out.Deferred || !out.Reply.Set {
 		return noReply
 	}
-	reply := out.Answer
+	reply := out.Reply
 	reply.Payload = slices.Clone(ToMsgpack(reply.Payload))
 	return reply
 }

@@ -74,16 +74,16 @@ func fingerprintOf(call *envelope.Envelope) uint64 {
 // run other handlers and so overwrite out.
 func NoteFor(call *envelope.Envelope, out *part.Outcome) (note outcome.Note, isNeeded bool) {
 	hasEffect := out.Changed || out.Deferred || len(out.Effects) > 0
-	isFinal := out.Deferred || out.Answer.Code.Class() != protocol.ClassRetry
+	isFinal := out.Deferred || out.Reply.Code.Class() != protocol.ClassRetry
 	isRead := !hasEffect && !out.MayChange
 	if isRead || !isFinal || call.Kind != envelope.Call {
 		return note, false
 	}
 
-	note = outcome.Note{Name: outcome.NameOf(call), Fingerprint: fingerprintOf(call), IsDurable: out.Durable, Answer: out.Answer}
+	note = outcome.Note{Name: outcome.NameOf(call), Fingerprint: fingerprintOf(call), IsDurable: out.Durable, Answer: out.Reply}
 	if out.Deferred {
 		note.Phase = outcome.Running
-		note.Answer = part.Answer{}
+		note.Answer = part.Reply{}
 		note.Attempt = call.Attempt
 	}
 	return note, true
@@ -99,7 +99,7 @@ func (r *Runtime) AddNote(now time.Time, callerKey string, note outcome.Note) {
 
 // AnswerDeferredCall replies to another entity's call whose handler has deferred its reply. It does nothing unless the ledger lists the
 // call as still running. isDurable says that the reply follows from a durable change.
-func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer, isDurable bool) {
+func (r *Runtime) AnswerDeferredCall(now time.Time, to part.Caller, a part.Reply, isDurable bool) {
 	if to.Key == "" && to.Ref != 0 { // the caller is the node
 		r.ReplyToNode(to.Ref, a)
 		return
@@ -144,7 +144,7 @@ func (r *Runtime) serveDueCallers(w *shard.Worker) {
 			break
 		}
 		for _, name := range due.Unanswered {
-			to := part.ReplyTo{Key: due.Caller, Ref: name.Ref, Session: name.Session, Client: name.Session != ""}
+			to := part.Caller{Key: due.Caller, Ref: name.Ref, Session: name.Session, Client: name.Session != ""}
 			r.AnswerDeferredCall(w.Now(), to, outcome.Unanswered, false)
 		}
 		for i := range due.Questions {

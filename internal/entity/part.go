@@ -235,7 +235,7 @@ func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 		return resultDone
 	}
 
-	result := r.invoke(w, p, part.Handler{Kind: part.OnClose}, func(c *part.Context) { p.Impl().Expiring(c) })
+	result := r.invoke(w, p, part.Handler{Kind: part.OnClose}, func(c *part.Context) { p.Impl().OnClose(c) })
 	r.closing = nil
 	if result == resultDone {
 		r.deletePartOrAwaitOutcomes(w, p)

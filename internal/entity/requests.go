@@ -53,9 +53,9 @@ type Requester interface {
 	// Refresh brings the envelope up to date before each attempt.
 	Refresh(w *shard.Worker, q *Request)
 	// ShouldRetry reports whether to retry a request whose reply has a retryable code. Otherwise that reply is the outcome.
-	ShouldRetry(w *shard.Worker, q *Request, a part.Answer) bool
+	ShouldRetry(w *shard.Worker, q *Request, a part.Reply) bool
 	// Answered gets the outcome, with the flags of its envelope.
-	Answered(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags)
+	Answered(w *shard.Worker, q *Request, a part.Reply, flags envelope.Flags)
 	// MayRepeat reports whether the client of a session may still retry its call ref, which would make the entity send that call again.
 	MayRepeat(session string, ref uint64) bool
 }
@@ -80,7 +80,7 @@ type requestQueue struct {
 var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 
 // failure returns the outcome of a request that has timed out.
-func (q *Request) failure() part.Answer {
+func (q *Request) failure() part.Reply {
 	if q.isOfPart() && q.MayHaveArrived() {
 		return timedOut
 	}
@@ -314,7 +314,7 @@ func (r *Runtime) handleReturnedAttempt(w *shard.Worker, m *shard.Returned) {
 
 // HandleReply handles the reply to a request, or the result of a task. a is the reply in e, or what the host has made of it, such as an
 // error for a join that exceeds the player's limit of topics.
-func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answer) {
+func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Reply) {
 	if e.Attempt == 0 {
 		r.completeTask(w, e.Ref, a)
 		return
@@ -339,14 +339,14 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answ
 	r.completeRequest(w, q, a, e.Flags)
 }
 
-func (r *Runtime) shouldRetry(w *shard.Worker, q *Request, a part.Answer) bool {
+func (r *Runtime) shouldRetry(w *shard.Worker, q *Request, a part.Reply) bool {
 	if q.isOfPart() { // during a quarantine the reply stays cached at the receiver, and is fetched afterwards
 		return a.Code == protocol.CodeBusy || r.Quarantine.Remaining(w.Now()) > 0
 	}
 	return a.Code.Class() == protocol.ClassRetry && r.host.(Requester).ShouldRetry(w, q, a)
 }
 
-func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags) {
+func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Reply, flags envelope.Flags) {
 	r.removeRequest(q)
 	if r.requests != nil && (q.IsFence || q.route == route{}) { // others may wait behind it
 		r.scheduleRequests(w.Now())
@@ -359,7 +359,7 @@ func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, fl
 	}
 }
 
-// sendCallOfPart carries out an EffectCall.
+// sendCallOfPart carries out an EffectAsk.
 func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
 	if !r.HasRoomForRequest() {
 		r.scheduleFailure(w.Now(), &awaitedAnswer{topic: p.Topic, tag: effect.Name, held: tooManyOpen("requests")})
@@ -369,7 +369,7 @@ func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) 
 	q := &Request{Envelope: r.envelopeForEffect(envelope.Call, p, effect), tag: effect.Name}
 	q.Payload = slices.Clone(q.Payload)
 	q.Ref = 1 + sched.Rand().Uint64N(1<<62)
-	q.GiveUpAt = w.Now().Add(part.CallTimeout)
+	q.GiveUpAt = w.Now().Add(part.AskTimeout)
 	q.IsRead = true
 	q.IsStored = true
 	r.Send(w, q)

@@ -20,10 +20,10 @@ import (
 type awaitedAnswer struct {
 	topic string // of the part
 	tag   string
-	task  string       // the name of the task; "": it is a call
-	arg   []byte       // the argument of a task that the next owner starts again
-	held  *part.Answer // a result whose handler has not run yet. It is not persisted
-	ref   uint64       // of a task that runs
+	task  string      // the name of the task; "": it is a call
+	arg   []byte      // the argument of a task that the next owner starts again
+	held  *part.Reply // a result whose handler has not run yet. It is not persisted
+	ref   uint64      // of a task that runs
 }
 
 // scheduledFailure is a result that is reported to its part at a set time: awaited.held if that is set, and otherwise unavailable.
@@ -38,7 +38,7 @@ const upgradeRetryDelay = 24 * time.Hour
 
 var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no reply before the deadline")
 
-func tooManyOpen(what string) *part.Answer {
+func tooManyOpen(what string) *part.Reply {
 	text := fmt.Sprintf("not sent: a player or room may have at most %d open %s; wait for their results", actor.MaxCalls.Value(), what)
 	return new(part.Failed(protocol.CodeUnavailable, -1, text))
 }
@@ -105,7 +105,7 @@ func (r *Runtime) sendToTaskPool(m envelope.Message) {
 }
 
 // completeTask ignores the result of a task whose deadline has passed.
-func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
+func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Reply) {
 	if t, isOpen := r.tasks.Take(ref); isOpen {
 		r.dirty |= t.sectionFlag()
 		r.reportAnswerToPart(w, t, a)
@@ -114,7 +114,7 @@ func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
 
 // reportAnswerToPart gives a reply to the part that waits for it. If the entity is in quarantine, the reply is dropped, and the part gets a
 // timeout when the quarantine ends.
-func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Answer) {
+func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Reply) {
 	if !r.isRoom && r.host.(AccountHost).IsDrained() {
 		return
 	}
@@ -125,7 +125,7 @@ func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a 
 
 	result := resultUnknown
 	if p := r.PartOf(awaited.topic); p != nil {
-		result = r.invoke(w, p, awaited.handler(), func(c *part.Context) { p.Impl().Answered(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) })
+		result = r.invoke(w, p, awaited.handler(), func(c *part.Context) { p.Impl().OnReply(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) })
 	}
 	switch result {
 	case resultUnknown:

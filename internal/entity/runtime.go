@@ -89,12 +89,12 @@ func (l *Local) Shrink() {
 // Host is the behavior that differs between players and rooms.
 type Host interface {
 	// Part returns the part of a topic, and creates it if it is not in memory. If there can be none, refusal says why.
-	Part(topic string) (p *Part, refusal *part.Answer)
+	Part(topic string) (p *Part, refusal *part.Reply)
 	// Prepare fills in the parts of the next handler's context that only a player or only a room has, such as a room's member list.
 	Prepare(w *shard.Worker, f *part.Frame)
 	// Veto returns the reply if the handler of a call has to be rolled back because of a limit. growth is the bytes that it adds to the
 	// state.
-	Veto(p *Part, out *part.Outcome, growth int) *part.Answer
+	Veto(p *Part, out *part.Outcome, growth int) *part.Reply
 	// StateBytes returns the size of what the games keep in the entity.
 	StateBytes() int
 	// Undo reverts what the handler changed through the fields that Prepare set, such as a room's member list.
@@ -259,7 +259,7 @@ var (
 
 // Refusal returns the rejection for all commands while the replicas, the store or the receivers of durable messages are far behind. Usually
 // it is nil. Call DependOn first. The reply must not go through the outbox.
-func (r *Runtime) Refusal() *part.Answer {
+func (r *Runtime) Refusal() *part.Reply {
 	switch err := r.Outbox.Refusal(); {
 	case err == replica.ErrUnstored:
 		return &storeIsBehind

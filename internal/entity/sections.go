@@ -84,7 +84,7 @@ func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 		q.Ref = stored.Ref
 		if q.isOfPart() {
 			q.IsRead = true
-			q.GiveUpAt = w.Now().Add(part.CallTimeout)
+			q.GiveUpAt = w.Now().Add(part.AskTimeout)
 		}
 		list = append(list, q)
 	}

@@ -22,7 +22,7 @@ var (
 )
 
 // notAdmitted is the panic that aborts a handler from inside.
-type notAdmitted struct{ reply *part.Answer }
+type notAdmitted struct{ reply *part.Reply }
 
 // supervisor guards, times and traces the handler that a worker is running. It implements part.Supervisor.
 type supervisor struct {
@@ -55,7 +55,7 @@ func (s *supervisor) end(code protocol.Code, text string) {
 		took := s.stopwatch.Stop(s.info, code)
 		if s.isTraced {
 			record := handlers.Record{Handler: s.info.Name, Topic: s.part.Topic, Took: took, Code: code, Text: text}
-			if m := s.runtime.local.Context.Message; m != nil && m.Once {
+			if m := s.runtime.local.Context.Message; m != nil && m.IsDeliver {
 				record.From = strings.TrimSpace(m.From.Player + " " + m.From.Topic)
 			}
 			s.runtime.deps.Handlers.Traces.Add(s.subject(), record)
@@ -74,7 +74,7 @@ func (s *supervisor) subject() handlers.Subject {
 }
 
 // enter returns the reply if the handler must not run. Otherwise call leave after it, also after a panic.
-func (s *supervisor) enter() (refusal *part.Answer) {
+func (s *supervisor) enter() (refusal *part.Reply) {
 	if s.runtime.isPaused(s.handler.Kind) {
 		return &handlerPaused
 	}
@@ -95,7 +95,7 @@ func (s *supervisor) EnterShared(kind part.HandlerKind) {
 		return
 	}
 
-	var refusal *part.Answer
+	var refusal *part.Reply
 	if s.sharedPass, refusal = s.runtime.admit(s.runtime.describe(s.part, part.Handler{Kind: kind})); refusal != nil {
 		panic(notAdmitted{reply: refusal})
 	}
@@ -150,7 +150,7 @@ type partKind struct {
 	isRoom bool
 }
 
-func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.Answer) {
+func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.Reply) {
 	if handler == nil {
 		return poison.Pass{}, nil
 	}
@@ -163,7 +163,7 @@ func (r *Runtime) admit(handler *handlers.Info) (_ poison.Pass, refusal *part.An
 }
 
 // IsHeld reports whether a failure of Run means that the handler did not run because it is quarantined or paused. It may run later.
-func IsHeld(failure *part.Answer) bool {
+func IsHeld(failure *part.Reply) bool {
 	return failure == &handlerQuarantined || failure == &handlerPaused
 }
 

@@ -183,7 +183,7 @@ func (r *Runtime) reportSymptom(s Symptom) {
 }
 
 // ReportCastAnswer reports the reply to a client's cast, if it is a rejection. Call it before the next handler.
-func (r *Runtime) ReportCastAnswer(topic, event string, a *part.Answer) {
+func (r *Runtime) ReportCastAnswer(topic, event string, a *part.Reply) {
 	if a.Code == protocol.CodeOK {
 		return
 	}

@@ -30,7 +30,7 @@ func PlayerOf(key string) (string, bool) { return strings.CutPrefix(key, PlayerP
 func TopicOf(key string) string { return strings.Replace(key, "/", ":", 1) }
 
 // AnswerPayload returns the payload of a Reply envelope for an answer: the answer's payload, or the encoded error.
-func AnswerPayload(a part.Answer) []byte {
+func AnswerPayload(a part.Reply) []byte {
 	if a.Code == protocol.CodeOK {
 		return a.Payload
 	}
@@ -38,7 +38,7 @@ func AnswerPayload(a part.Answer) []byte {
 }
 
 // RetryMS returns an answer's retry hint in milliseconds; -1 if it has none.
-func RetryMS(a part.Answer) int64 {
+func RetryMS(a part.Reply) int64 {
 	if a.Retry < 0 {
 		return -1
 	}
@@ -46,8 +46,8 @@ func RetryMS(a part.Answer) int64 {
 }
 
 // AnswerOf returns the answer in a Reply envelope.
-func AnswerOf(status string, payload []byte) part.Answer {
-	a := part.Answer{Set: true, Code: protocol.Code(status), Retry: -1}
+func AnswerOf(status string, payload []byte) part.Reply {
+	a := part.Reply{Set: true, Code: protocol.Code(status), Retry: -1}
 	if a.Code == protocol.CodeOK {
 		a.Payload = payload
 		return a

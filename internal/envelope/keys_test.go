@@ -38,7 +38,7 @@ func TestKeys_MapToAddresses(t *testing.T) {
 }
 
 func TestAnswerPayload_RoundTrip(t *testing.T) {
-	for _, a := range []part.Answer{
+	for _, a := range []part.Reply{
 		{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap, Retry: -1},
 		{Set: true, Code: protocol.CodeBusy, Text: "later", Retry: 250 * time.Millisecond},
 		{Set: true, Code: protocol.CodeBusy, Text: "at once", Retry: 0},

@@ -86,7 +86,7 @@ func NewNodeCall(to part.Address, event string, payload []byte) Envelope {
 }
 
 // NewNodeReply builds the reply to the NodeCall ref.
-func NewNodeReply(ref uint64, a part.Answer) Envelope {
+func NewNodeReply(ref uint64, a part.Reply) Envelope {
 	return Envelope{Kind: NodeReply, Ref: ref, Event: string(a.Code), Payload: AnswerPayload(a)}
 }
 
@@ -99,12 +99,12 @@ func NewCall(kind Kind, from, fromTopic string, to part.Address, event string, p
 }
 
 // NewReply builds the reply to the call ref of an entity.
-func NewReply(caller string, ref uint64, a part.Answer) Envelope {
+func NewReply(caller string, ref uint64, a part.Reply) Envelope {
 	return Envelope{Kind: Reply, Key: caller, Ref: ref, Event: string(a.Code), Payload: AnswerPayload(a)}
 }
 
 // Reply builds the reply to the call e. It echoes the fields by which the caller recognizes the call.
-func (e *Envelope) Reply(a part.Answer) Envelope {
+func (e *Envelope) Reply(a part.Reply) Envelope {
 	r := NewReply(e.From, e.Ref, a)
 	r.Flags = e.Flags & FlagClient
 	if e.IsRuntimeCall() && !e.Flags.Has(FlagHeavy) {
@@ -120,7 +120,7 @@ func (e *Envelope) Reply(a part.Answer) Envelope {
 func (e *Envelope) IsRuntimeCall() bool { return strings.HasPrefix(e.Event, ".") }
 
 // Answer returns the answer in a Reply.
-func (e *Envelope) Answer() part.Answer { return AnswerOf(e.Event, e.Payload) }
+func (e *Envelope) Answer() part.Reply { return AnswerOf(e.Event, e.Payload) }
 
 // CutFrame returns the first frame of a batch, with its length, and the rest. frame is nil if there is none, or only a part of one.
 func CutFrame(batch []byte) (frame, rest []byte) {

@@ -113,7 +113,7 @@ type Options struct {
 	// negative, on other systems, and if Listener is not a *net.TCPListener, each connection has a goroutine instead.
 	Loops int
 
-	Words []part.Word                // the games' commands for clients that type text, besides the built-in ones
+	Words []part.TextCommand         // the games' commands for clients that type text, besides the built-in ones
 	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
 	Owner func(player string) string // returns the address of the node that runs a player, for WELCOME; "" or nil: none
 

@@ -113,23 +113,23 @@ func TestPayload_OverLimit(t *testing.T) {
 
 // Commands of a made-up game: "say TEXT" to the topic that was joined last, "deposit N", and "again", which repeats what was pushed and
 // answered.
-var testWords = []part.Word{
-	{Name: "say", Usage: "<text>", Help: "talk", Event: "say", Parse: func(args string, _ part.Memory) (part.Payload, error) {
+var testWords = []part.TextCommand{
+	{Name: "say", Usage: "<text>", Help: "talk", Event: "say", Parse: func(args string, _ part.TextHistory) (part.Payload, error) {
 		return part.NewMap().Text("text", args).Payload(), nil
 	}},
 	{Name: "deposit", Usage: "<amount>", Help: "put in", Topic: "bank:", Event: "deposit",
-		Parse: func(args string, _ part.Memory) (part.Payload, error) {
+		Parse: func(args string, _ part.TextHistory) (part.Payload, error) {
 			n, err := strconv.Atoi(args)
 			if err != nil {
 				return nil, errors.New("deposit <amount>")
 			}
 			return part.NewMap().Int("amount", int64(n)).Payload(), nil
 		}},
-	{Name: "again", Help: "repeat", Event: "again", Parse: func(_ string, mem part.Memory) (part.Payload, error) {
+	{Name: "again", Help: "repeat", Event: "again", Parse: func(_ string, mem part.TextHistory) (part.Payload, error) {
 		return part.NewMap().Raw("pushed", mem.Pushed("said")).Raw("replied", mem.Replied("say")).Payload(), nil
 	}},
 	{Name: "bare", Help: "no arguments", Topic: "bank:", Event: "balance"},
-	{Name: "broken", Event: "x", Topic: "x:", Parse: func(string, part.Memory) (part.Payload, error) { panic("bug") }},
+	{Name: "broken", Event: "x", Topic: "x:", Parse: func(string, part.TextHistory) (part.Payload, error) { panic("bug") }},
 }
 
 func words(t *testing.T, h *echo, change func(*Options)) *peer {
@@ -408,7 +408,7 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 }
 
 func TestWords_AreValidated(t *testing.T) {
-	for _, w := range [][]part.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
+	for _, w := range [][]part.TextCommand{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
 		if _, err := New(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
 			t.Errorf("New with words %v succeeded, want an error", w)
 		}

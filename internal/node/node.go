@@ -121,7 +121,7 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	games := map[string]*part.Game{}
-	var words []part.Word
+	var words []part.TextCommand
 	for i := range opt.Games {
 		g := &opt.Games[i]
 		if err := g.Validate(); err != nil {
@@ -131,7 +131,7 @@ func New(opt Options) (_ *Node, err error) {
 			return nil, fmt.Errorf("game %q is registered twice", g.Name)
 		}
 		games[g.Name] = g
-		words = append(words, g.Words...)
+		words = append(words, g.TextCommands...)
 	}
 
 	opt.Config.HasTokenCheck = opt.CheckToken != nil

@@ -18,7 +18,7 @@ import (
 )
 
 // openPlayerPort opens the player port.
-func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
+func (n *Node) openPlayerPort(words []part.TextCommand, reg prometheus.Registerer) (*listener.Server, error) {
 	cfg := n.opt.Config
 	o := listener.DefaultOptions()
 	o.Addr = cfg.Listen

@@ -18,8 +18,8 @@ type API struct {
 // Signature has the types of a call's payload and reply.
 type Signature struct{ In, Out reflect.Type }
 
-// Push is a push with the type of its payload. game.Event is one.
-type Push interface{ Declared() (string, reflect.Type) }
+// AnyEvent is a push with the type of its payload. game.Event is one.
+type AnyEvent interface{ Declared() (string, reflect.Type) }
 
 // Handles reports whether there is a handler for a client's event.
 func (a *API) Handles(event string) bool {

@@ -24,8 +24,8 @@ type Frame struct {
 	At         time.Time     // now, on the entity's clock
 	Age        time.Duration // since a node first received the client's call
 	Me         Address
-	Message    *Message   // nil when the handler is not Call
-	To         ReplyTo    // the caller that gets the reply
+	Message    *Message   // nil when the handler is not OnCall
+	To         Caller     // the caller that gets the reply
 	Wants      bool       // the sender waits for a reply
 	Offset     uint64     // rooms: the stream's position before the message
 	Roster     Roster     // rooms: the members
@@ -41,7 +41,7 @@ type Frame struct {
 	IsBanned   bool // player parts: an operator's ban is in force
 	HasState   bool // the part has a committed state
 	HasExpiry  bool // rooms: an earlier handler has set a positive ExpireAfter
-	IsTick     bool // the handler is Room.Tick
+	IsTick     bool // the handler is Room.OnTick
 	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be newer than its snapshot
 	IsUnsaved  bool // the change that sent the Deliver message may not be persisted yet
 	Cluster    Cluster
@@ -71,36 +71,36 @@ type Roster interface {
 // Tallies adds up what player parts count. If the handler panics, the runtime rolls back what the handler added.
 type Tallies interface {
 	Add(topic, round string, slot int, n int64) bool
-	Score(topic, round string, s Scored) bool // a negative score removes the player's score
+	SetScore(topic, round string, s Scored) bool // a negative score removes the player's score
 	WasLeftOut(u Uncounted) bool
 }
 
 // Cluster knows which node owns an entity.
 type Cluster interface {
-	// Where returns the name of the owner, or "" when the entity has none now, and whether the owner is this node.
-	Where(a Address) (node string, here bool)
+	// Locate returns the name of the owner, or "" when the entity has none now, and whether the owner is this node.
+	Locate(a Address) (node string, here bool)
 	// Island returns the name of this cluster, and whether its policy for network partitions is quorum.
 	Island() (name string, hasQuorum bool)
 	// IsIsland reports whether the operator has configured this cluster as an island: one of several clusters that share a show's players.
 	IsIsland() bool
 }
 
-// Tasks runs the tasks that handlers start with Context.Go.
+// Tasks runs the tasks that handlers start with EffectStartTask.
 type Tasks interface {
 	// Room reports whether the node accepts one more task of this part: nil, ErrNoTask or ErrTasks.
 	Room(owner Address, task string) error
 }
 
-// ReplyTo identifies a caller that is still waiting for a reply. It is a plain value, so a part may store it in its state and reply later.
-type ReplyTo struct {
+// Caller identifies a caller that is still waiting for a reply. It is a plain value, so a part may store it in its state and reply later.
+type Caller struct {
 	Key     string // the entity that waits
 	Ref     uint64 // the call's ref; the client's own ref when Client is set
 	Client  bool   // the entity waits on behalf of its client
 	Session string // the client's session
 }
 
-// Answer is the result of a message: a payload, or a code with a text.
-type Answer struct {
+// Reply is the result of a message: a payload, or a code with a text.
+type Reply struct {
 	Set     bool
 	Code    protocol.Code // CodeOK, or why the message failed
 	Payload Payload       // with CodeOK
@@ -122,7 +122,7 @@ func (c *Context) Reply(v any) {
 
 // ReplyPayload replies with p as it is, without allocating. p may be the message's own payload.
 func (c *Context) ReplyPayload(p Payload) {
-	if a := c.answerSlotIfUnanswered(); a != nil {
+	if a := c.replySlot(); a != nil {
 		a.Set = true
 		a.Code = protocol.CodeOK
 		a.Payload = p
@@ -136,36 +136,36 @@ func (c *Context) Fail(code protocol.Code, format string, args ...any) {
 	if len(args) > 0 {
 		text = fmt.Sprintf(format, args...)
 	}
-	if a := c.answerSlotIfUnanswered(); a != nil {
+	if a := c.replySlot(); a != nil {
 		*a = Failed(code, -1, text)
 	}
 }
 
-// answerSlotIfUnanswered returns where to store the reply. It returns nil when the message has a reply already, or when the reply was
+// replySlot returns where to store the reply. It returns nil when the message has a reply already, or when the reply was
 // deferred or forwarded.
-func (c *Context) answerSlotIfUnanswered() *Answer {
-	if c.out.Answer.Set || c.out.Deferred || c.out.Forward {
+func (c *Context) replySlot() *Reply {
+	if c.out.Reply.Set || c.out.Deferred || c.out.Forward {
 		return nil
 	}
-	return &c.out.Answer
+	return &c.out.Reply
 }
 
-// Defer lets the part reply later, with ReplyTo or FailTo. Keep the returned value until then. The call is never executed again: if the
-// reply is of class retry, or does not come in time (see DeferTimeout), the caller gets aborted.
-func (c *Context) Defer() ReplyTo {
+// Defer lets the part reply later, with ReplyTo or another EffectReply. Keep the returned value until then. The call is never executed
+// again: if the reply is of class retry, or does not come in time (see DeferTimeout), the caller gets aborted.
+func (c *Context) Defer() Caller {
 	c.out.Deferred = true
 	return c.To
 }
 
 // ReplyTo replies to a deferred message.
-func (c *Context) ReplyTo(to ReplyTo, v any) {
-	c.AddEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
+func (c *Context) ReplyTo(to Caller, v any) {
+	c.AddEffect(Effect{Kind: EffectReply, To: to, Reply: Reply{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
 }
 
 // ReplyToPoll is ReplyTo for an idempotent call of a client to a room, such as a long poll. As with a read, neither the room nor the
 // session caches the reply, and a retry runs the handler again.
-func (c *Context) ReplyToPoll(to ReplyTo, p Payload) {
-	c.AddEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: p, IsUncached: true}})
+func (c *Context) ReplyToPoll(to Caller, p Payload) {
+	c.AddEffect(Effect{Kind: EffectReply, To: to, Reply: Reply{Set: true, Code: protocol.CodeOK, Payload: p, IsUncached: true}})
 }
 
 // Forward (player part) passes the message on to the topic's room. The room then replies to the client. The room executes the call once,
@@ -199,7 +199,7 @@ func (c *Context) Again() *Frame {
 		o.Effects = o.Effects[:0]
 	}
 
-	o.Answer = Answer{}
+	o.Reply = Reply{}
 	o.IsUnknown = false
 	o.MayChange = false
 	o.FlushFirst = false
@@ -232,6 +232,6 @@ func NewRand() *rand.Rand {
 }
 
 // Failed returns an Answer with an error code. A negative retry means no retry hint.
-func Failed(code protocol.Code, retry time.Duration, text string) Answer {
-	return Answer{Set: true, Code: code, Text: text, Retry: retry}
+func Failed(code protocol.Code, retry time.Duration, text string) Reply {
+	return Reply{Set: true, Code: code, Text: text, Retry: retry}
 }

@@ -13,34 +13,34 @@ type EffectKind uint8
 
 // The kinds of effects. Each comment lists the fields of Effect that the kind uses.
 const (
-	EffectAnswer        EffectKind = iota + 1 // To, Answer: reply to a deferred message
-	EffectPush                                // Event, Payload: push to the player's own stream
-	EffectCall                                // Address, Event, Payload, Name (tag), Island
-	EffectCast                                // Address, Event, Payload
-	EffectBroadcast                           // Event, Payload, Class: push to the room's stream
-	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
-	EffectStanding                            // Payload, IsQuiet: send to the player parts
-	EffectTimer                               // Name, After
-	EffectCancel                              // Name
-	EffectCollect                             // Tally
-	EffectJoined                              // Name: Roster.Join has added the member; the effect marks its position among the pushes
-	EffectLeft                                // Name, Event (the EndReason): the same for Roster.Remove
-	EffectMonitor                             // Ref, Address; or Name (node)
-	EffectMonitorWorker                       // Ref, Name (node), Worker
-	EffectDemonitor                           // Ref
-	EffectGo                                  // Event (task), Payload, Name (tag)
-	EffectExpire                              // After; 0 or less: never
-	EffectStop                                // Name (tag)
-	EffectDeliver                             // Address, Event, Payload
-	EffectGroup                               // Name: the member is in another group
-	EffectEvery                               // After; 0 or less: no ticks
-	EffectMirror                              // Payload
-	EffectClose                               // delete the part after this handler
-	EffectSkip                                // leave a gap in the room's stream
-	EffectPlayTimer                           // Name, After
-	EffectOpenRound                           // Name (round), After
-	EffectShortenRound                        // Name (round), After
-	EffectSeat                                // Name: the member has entered or left SpectatorGroup
+	EffectReply        EffectKind = iota + 1 // To, Reply: reply to a deferred message
+	EffectPush                               // Event, Payload: push to the player's own stream
+	EffectAsk                                // Address, Event, Payload, Name (tag), Island
+	EffectCast                               // Address, Event, Payload
+	EffectBroadcast                          // Event, Payload, Class: push to the room's stream
+	EffectSend                               // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
+	EffectStanding                           // Payload, IsQuiet: send to the player parts
+	EffectTimer                              // Name, After
+	EffectCancel                             // Name
+	EffectCollect                            // Tally
+	EffectJoined                             // Name: Roster.Join has added the member; the effect marks its position among the pushes
+	EffectLeft                               // Name, Event (the EndReason): the same for Roster.Remove
+	EffectWatch                              // Ref, Address; or Name (node)
+	EffectWatchWorker                        // Ref, Name (node), Worker
+	EffectUnwatch                            // Ref
+	EffectStartTask                          // Event (task), Payload, Name (tag)
+	EffectExpire                             // After; 0 or less: never
+	EffectStopTask                           // Name (tag)
+	EffectDeliver                            // Address, Event, Payload
+	EffectGroup                              // Name: the member is in another group
+	EffectTickInterval                       // After; 0 or less: no ticks
+	EffectMirror                             // Payload
+	EffectClose                              // delete the part after this handler
+	EffectSkip                               // leave a gap in the room's stream
+	EffectPlayTimer                          // Name, After
+	EffectOpenRound                          // Name (round), After
+	EffectShortenRound                       // Name (round), After
+	EffectSeat                               // Name: the member has entered or left Spectators
 )
 
 // Class is the backpressure policy of a push that is not in a topic's ordered, replayable stream. It applies while the client is not
@@ -55,7 +55,7 @@ const (
 	ClassCorked                 // only in a stream: like ClassKept, but it may wait for the socket's next write
 )
 
-// MaxLatestKey is the longest key of Latest, in bytes.
+// MaxLatestKey is the longest key of game.Latest, in bytes.
 const MaxLatestKey = 64
 
 // Effect is one action that a handler asked for. Which fields are set depends on Kind.
@@ -66,8 +66,8 @@ type Effect struct {
 	Name    string
 	Address Address
 	Payload Payload
-	To      ReplyTo
-	Answer  Answer
+	To      Caller
+	Reply   Reply
 	After   time.Duration
 	Class   Class
 	Key     string
@@ -80,7 +80,7 @@ type Effect struct {
 
 // Outcome is everything that a handler asked for.
 type Outcome struct {
-	Answer       Answer
+	Reply        Reply
 	Deferred     bool
 	Forward      bool
 	IsParked     bool     // the handler is rolled back, and runs again later: its addition to a tally needs a reply from the room
@@ -111,11 +111,11 @@ type Panic struct{ Cause, Stack string }
 //   - The code is of class retry, which guarantees the client that nothing was changed. The client then retries. If the change
 //     stayed, it would happen again each time.
 func (o *Outcome) Undone(m *Message) bool {
-	a := &o.Answer
+	a := &o.Reply
 	if !a.Set || a.Code == protocol.CodeOK {
 		return false
 	}
-	isDelivered := m != nil && m.Once
+	isDelivered := m != nil && m.IsDeliver
 	return o.Undo || isDelivered || a.Code.Class() == protocol.ClassRetry
 }
 
@@ -128,10 +128,10 @@ func (c *Context) Push(event string, v any) {
 	c.AddEffect(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
 
-// Call calls another part, at most once. The server retries the call after a crash or a move of either side. The reply goes to Answered
-// with the tag, within CallTimeout.
-func (c *Context) Call(to Address, event string, v any, tag string) {
-	c.AddEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
+// Ask sends a request to another part, which executes it at most once. The server retries it after a crash or a move of either side. The
+// reply goes to OnReply with the tag, within AskTimeout.
+func (c *Context) Ask(to Address, event string, v any, tag string) {
+	c.AddEffect(Effect{Kind: EffectAsk, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
 
 // Limits of Deliver.
@@ -142,8 +142,8 @@ const (
 
 // Deliver sends a message that another part executes exactly once; see game.Context.Deliver.
 //
-// The receiver's Call gets the message with [Message.Once] set. If the receiver rejects the message, all its changes are rolled back. What
-// happens next depends on the code:
+// The receiver's OnCall gets the message with [Message.IsDeliver] set. If the receiver rejects the message, all its changes are rolled
+// back. What happens next depends on the code:
 //
 //   - busy or unavailable (class retry): the server delivers the message again a little later.
 //   - The receiver's version of the game does not know the message, but the sender's does: the message waits for an upgrade.
@@ -163,13 +163,13 @@ func (c *Context) Deliver(to Address, event string, v any) {
 }
 
 // PublishStanding (room part) sends the result of Room.Standing to the player parts, not to their clients. It is not ordered relative to
-// the pushes of Broadcast. A later Collect includes everything that the parts added to tallies when they got the standing.
+// the pushes of the stream. A later Collect includes everything that the parts added to tallies when they got the standing.
 // If isQuiet is set, the parts that have the previous standing run no hook.
 func (c *Context) PublishStanding(standing Payload, isQuiet bool) {
 	c.AddEffect(Effect{Kind: EffectStanding, Payload: standing, IsQuiet: isQuiet})
 }
 
-// Collect sends a request to the player parts on all nodes, and passes the sum of their replies to Collected. Only a room may call it.
+// Collect sends a request to the player parts on all nodes, and passes the sum of their replies to Room.OnTally. Only a room may call it.
 // A request that closes a round first waits until the room's play clock is running, and until the calls that the nodes have already
 // received are handled.
 func (c *Context) Collect(request TallyRequest) {

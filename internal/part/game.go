@@ -22,19 +22,19 @@ type Game struct {
 	// Room returns the kind of part that all players of one topic share.
 	Room func(id string) RoomKind
 	// PlayerParts is required if the game has both parts.
-	PlayerParts Lifetime
+	PlayerParts PartLifetime
 	// Guests are the events that a client with GuestRole may send; "*": all.
 	Guests []string
 	// Needs are the names of the games that this one sends messages to.
 	Needs []string
-	// Words are the commands that the game adds to word mode, the plain text mode for nc.
-	Words []Word
+	// TextCommands are the commands that the game adds to word mode, the plain text mode for nc.
+	TextCommands []TextCommand
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The commands dev and demo serve it.
 	Page fs.FS
 	// PagePolicy is the page's Content-Security-Policy; "": a strict one.
 	PagePolicy string
 	// Pushes are the events that the room pushes to clients. Only the "types" command reads them.
-	Pushes []Push
+	Pushes []AnyEvent
 }
 
 // TopicExists reports whether the game has a topic with this id.
@@ -66,7 +66,7 @@ func TaskOf(g *Game, id, name string) *Task {
 type Task struct {
 	// Run does the work. Its result comes to the part as the reply to a call. An error becomes CodeInternal, and is logged.
 	//
-	// Run must return when ctx is cancelled: after Timeout, when the node stops, when the entity leaves the node, or by Context.StopTask.
+	// Run must return when ctx is cancelled: after Timeout, when the node stops, when the entity leaves the node, or by EffectStopTask.
 	// Run must not touch the part: the part's handlers run concurrently.
 	//
 	// A task that panics becomes a dead letter and CodeInternal. One that has not returned a second after Timeout becomes a dead letter
@@ -79,7 +79,7 @@ type Task struct {
 	// Backoff is the delay before the first retry: default 200 ms. It doubles with each retry, up to 10 s.
 	Backoff time.Duration
 	// PerSecond limits how many attempts a node starts per second; 0: no limit. When more than 30 seconds' worth of attempts are queued,
-	// Context.Go returns ErrTasks.
+	// Tasks.Room returns ErrTasks.
 	PerSecond float64
 	// RestartOnFailover makes the next owner restart the task when the entity moves or its node dies. The task may then run twice. Without
 	// RestartOnFailover the part gets CodeUnavailable instead, and does not know whether the work was done.
@@ -128,8 +128,8 @@ type Message struct {
 	Role string
 	// Claims is Identity.Claims in a client's join of a room, and otherwise "".
 	Claims string
-	// Once reports whether the message was sent with Context.Deliver. The receiver executes such a message exactly once.
-	Once bool
+	// IsDeliver reports whether the message was sent with Context.Deliver. The receiver executes such a message exactly once.
+	IsDeliver bool
 	// IsFromGuests reports whether the sender is a guest, or a room that only guests have changed.
 	IsFromGuests bool
 	// IsBackendAsk reports whether a backend asks through the admin API. Everything but the reply is discarded.
@@ -166,11 +166,11 @@ func (m *Message) HasRole(role string) bool {
 
 // Down tells a part that something it monitored is down. The monitor is removed at the same time.
 type Down struct {
-	Ref    uint64  // the value that Monitor returned
-	Of     Address // set by Monitor
-	Node   string  // set by MonitorNode and MonitorWorker
-	Worker int     // set by MonitorWorker
-	Reason DownReason
+	Monitor uint64  // the Ref of the effect that has set it
+	Of      Address // set by monitor.Watch
+	Node    string  // set by monitor.WatchNode and WatchWorker
+	Worker  int     // set by monitor.WatchWorker
+	Reason  DownReason
 }
 
 // DownReason is why something is down.
@@ -195,8 +195,8 @@ const (
 	DownCrashed      DownReason = "crashed"
 )
 
-// Word is a command of word mode, such as "deposit 5". Word mode lets people play with nc and plain text.
-type Word struct {
+// TextCommand is a command of word mode, such as "deposit 5". Word mode lets people play with nc and plain text.
+type TextCommand struct {
 	Name  string // the first word of the line
 	Usage string // its arguments, e.g. "<amount>"
 	Help  string // one line
@@ -204,11 +204,11 @@ type Word struct {
 	Event string
 	// Parse builds the payload from the rest of the line. Its error message is shown to the user. nil: the command takes no arguments and
 	// has an empty payload.
-	Parse func(args string, mem Memory) (Payload, error)
+	Parse func(args string, mem TextHistory) (Payload, error)
 }
 
-// Memory lets a word command use what the connection saw before in its topic.
-type Memory interface {
+// TextHistory lets a word command use what the connection saw before in its topic.
+type TextHistory interface {
 	// Pushed returns the payload of the topic's last push with this event, nil if there was none.
 	Pushed(event string) Payload
 	// Replied returns the payload of the topic's last ok reply to this event, nil if there was none.
@@ -217,8 +217,8 @@ type Memory interface {
 
 // Limits of calls.
 const (
-	// CallTimeout is how long a part waits for the reply to its call. It is longer than any failover or move of the receiver.
-	CallTimeout = time.Minute
+	// AskTimeout is how long a part waits for the reply to its call. It is longer than any failover or move of the receiver.
+	AskTimeout = time.Minute
 	// DeferTimeout is how long a deferred call waits for its reply. It restarts while the entity waits for a task, a call or a Deliver
 	// message, up to MaxDeferTime in total.
 	DeferTimeout = 30 * time.Second

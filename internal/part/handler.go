@@ -19,7 +19,7 @@ const (
 	OnResult // the result of a task or call
 	OnTimer
 	OnTick
-	OnStandingReceived
+	OnStanding
 	OnTally
 	OnStoppage
 	OnDown
@@ -31,11 +31,11 @@ const (
 	OnUpgrade
 	OnView
 	OnReplay
-	OnStanding
-	OnPushes // derives pushes from a room's standing
+	Standing
+	DerivedPushes // derives pushes from a room's standing
 	OnQuery
 	OnRestore // the decoding of a saved state
-	OnStatus  // the game's function behind Player.IsInPlay or Room.Status
+	OnStatus  // the game's function behind Player.InPlay or Room.Status
 	OnTask
 
 	HandlerKinds = iota // the number of kinds
@@ -43,9 +43,9 @@ const (
 
 var handlerKindNames = [HandlerKinds]string{
 	OnCall: "call", OnDeliver: "deliver", OnDelivered: "delivered", OnResult: "result", OnTimer: "timer", OnTick: "tick",
-	OnStandingReceived: "notice", OnTally: "tally", OnStoppage: "stoppage", OnDown: "down", OnSession: "session", OnConnection: "connection",
+	OnStanding: "notice", OnTally: "tally", OnStoppage: "stoppage", OnDown: "down", OnSession: "session", OnConnection: "connection",
 	OnCreate: "create", OnLeave: "leave", OnClose: "close", OnUpgrade: "upgrade", OnView: "view", OnReplay: "replay",
-	OnStanding: "standing", OnPushes: "pushes", OnQuery: "query", OnRestore: "restore", OnStatus: "status", OnTask: "task",
+	Standing: "standing", DerivedPushes: "pushes", OnQuery: "query", OnRestore: "restore", OnStatus: "status", OnTask: "task",
 }
 
 func (k HandlerKind) String() string { return handlerKindNames[k] }

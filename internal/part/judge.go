@@ -19,30 +19,30 @@ var errMessageSize = errors.New("a message between players and rooms has at most
 // A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never makes
 // progress. So such a frame must not enter a stream or the reply cache.
 func (c *Context) Judge() error {
-	if p := c.out.Answer.Payload; c.To.Client && len(p) > 0 && !c.isRequestPayload(p) {
+	if p := c.out.Reply.Payload; c.To.Client && len(p) > 0 && !c.isRequestPayload(p) {
 		if err := wire.CheckPayload(p, 0); err != nil {
 			return unsendableError("the answer", p, err)
 		}
 	}
 
-	if len(c.out.Answer.Payload) > MaxMessage {
-		return unsendableError("the answer", c.out.Answer.Payload, errMessageSize)
+	if len(c.out.Reply.Payload) > MaxMessage {
+		return unsendableError("the answer", c.out.Reply.Payload, errMessageSize)
 	}
 
 	for i := range c.out.Effects {
 		switch e := &c.out.Effects[i]; e.Kind {
-		case EffectPush, EffectBroadcast, EffectAnnounce, EffectMirror:
+		case EffectPush, EffectBroadcast, EffectSend, EffectMirror:
 			if err := wire.CheckPayload(e.Payload, len(c.Me.Topic)+len(e.Event)); err != nil {
 				return unsendableError(fmt.Sprintf("%.64q", e.Event), e.Payload, err)
 			}
-		case EffectAnswer:
-			if err := wire.CheckPayload(e.Answer.Payload, 0); err != nil && e.To.Client {
-				return unsendableError("the answer", e.Answer.Payload, err)
+		case EffectReply:
+			if err := wire.CheckPayload(e.Reply.Payload, 0); err != nil && e.To.Client {
+				return unsendableError("the answer", e.Reply.Payload, err)
 			}
-			if len(e.Answer.Payload) > MaxMessage {
-				return unsendableError("the answer", e.Answer.Payload, errMessageSize)
+			if len(e.Reply.Payload) > MaxMessage {
+				return unsendableError("the answer", e.Reply.Payload, errMessageSize)
 			}
-		case EffectCall, EffectCast:
+		case EffectAsk, EffectCast:
 			if len(e.Payload) > MaxMessage {
 				return unsendableError(fmt.Sprintf("%.64q", e.Event), e.Payload, errMessageSize)
 			}

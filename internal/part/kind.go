@@ -14,35 +14,35 @@ type Capabilities struct {
 	API API
 	// Names has the events, timers and tasks for which the part has a handler. See Declares.
 	Names map[string]bool
-	// HasStatus means that Player.IsInPlay or Room.Status runs a function of the game's author.
+	// HasStatus means that Player.InPlay or Room.Status runs a function of the game's author.
 	HasStatus bool
-	// Tasks are the tasks that Context.Go can start, by name.
+	// Tasks are the tasks that EffectStartTask can start, by name.
 	Tasks map[string]*Task
 	// CheckDelivery reports whether this version of the part can read a message of Context.Deliver. ignored counts the payload's keys whose
-	// values would be lost in decoding. The error is ErrNoEvent, or names a wrong value or a missing key. If CheckDelivery is nil, Part.Call
+	// values would be lost in decoding. The error is ErrNoEvent, or names a wrong value or a missing key. If CheckDelivery is nil, Part.OnCall
 	// gets every message.
 	CheckDelivery func(event string, p Payload, origin Origin) (ignored int, err error)
-	// CheckOutcome reports whether Part.Delivered handles the outcome of a message that the part sent. ignored counts the keys of the sent
+	// CheckOutcome reports whether Part.OnDelivered handles the outcome of a message that the part sent. ignored counts the keys of the sent
 	// payload that this version of the part cannot decode. If CheckOutcome is nil or reports false, a rejected message becomes a dead letter.
 	CheckOutcome func(event string, sent Payload) (ignored int, ok bool)
 	// IsHeartbeat reports whether a call only shows that its sender is alive. Such a call does not reset Context.ExpireAfter. It may be nil.
 	IsHeartbeat func(*Message) bool
-	// HasOnClose means that Part.Expiring may pay out money, so it runs only after the messages sent earlier have their outcomes.
+	// HasOnClose means that Part.OnClose may pay out money, so it runs only after the messages sent earlier have their outcomes.
 	HasOnClose bool
 	// IsSynced enables Part.AppendSync.
 	IsSynced bool
 
 	// Player parts only.
 
-	// AmendsView means that Player.Joined may replace the room's reply to join, so the room cannot send that reply to the client directly.
+	// AmendsView means that Player.OnView may replace the room's reply to join, so the room cannot send that reply to the client directly.
 	AmendsView bool
 	// FollowsRoom means that a part with a timer still gets its room's standing and queries after its membership has ended.
 	FollowsRoom bool
-	// DerivesPushes enables Player.DerivePushes.
+	// DerivesPushes enables Player.DerivedPushes.
 	DerivesPushes bool
 	// NeedsStanding means that the part has hooks that run only in a room with HasStanding.
 	NeedsStanding bool
-	// WatchesSession enables Player.Session. The runtime then creates the part at each login.
+	// WatchesSession enables Player.OnSession. The runtime then creates the part at each login.
 	WatchesSession bool
 
 	// Room parts only.
@@ -53,9 +53,9 @@ type Capabilities struct {
 	OpenedByLobby bool
 	// IsBranched marks one of the rooms over which a large show is spread: the lead, a head or a branch.
 	IsBranched bool
-	// WatchesConnections enables Room.Connected. Each broken connection then costs a message to the room.
+	// WatchesConnections enables Room.OnConnection. Each broken connection then costs a message to the room.
 	WatchesConnections bool
-	// WatchesStoppages enables Room.Stoppage. The room then probes its members' nodes for faults even while no countdown is running.
+	// WatchesStoppages enables Room.OnStoppage. The room then probes its members' nodes for faults even while no countdown is running.
 	WatchesStoppages bool
 	// HasView means that Room.View returns more than the offset of the room's stream.
 	HasView bool

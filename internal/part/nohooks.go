@@ -18,65 +18,65 @@ func (Stateless) Restore([]byte) error { return nil }
 // Upgrade does nothing.
 func (NoHooks) Upgrade(*Context) {}
 
-// Call does nothing.
-func (NoHooks) Call(*Context, *Message) {}
+// OnCall does nothing.
+func (NoHooks) OnCall(*Context, *Message) {}
 
-// Answered does nothing.
-func (NoHooks) Answered(*Context, string, protocol.Code, Payload) {}
+// OnReply does nothing.
+func (NoHooks) OnReply(*Context, string, protocol.Code, Payload) {}
 
-// Delivered does nothing.
-func (NoHooks) Delivered(*Context, *Delivery) {}
+// OnDelivered does nothing.
+func (NoHooks) OnDelivered(*Context, *Delivery) {}
 
-// Timer does nothing.
-func (NoHooks) Timer(*Context, string) {}
+// OnTimer does nothing.
+func (NoHooks) OnTimer(*Context, string) {}
 
-// Down does nothing.
-func (NoHooks) Down(*Context, Down) {}
+// OnDown does nothing.
+func (NoHooks) OnDown(*Context, Down) {}
 
-// Left does nothing.
-func (NoHooks) Left(*Context, string) {}
+// OnLeave does nothing.
+func (NoHooks) OnLeave(*Context, string) {}
 
-// Expiring does nothing.
-func (NoHooks) Expiring(*Context) {}
+// OnClose does nothing.
+func (NoHooks) OnClose(*Context) {}
 
 // AppendSync appends nothing.
 func (NoHooks) AppendSync(dst []byte, _ *Context, _ string) ([]byte, Scope) { return dst, ScopeRoom }
 
-// Session does nothing.
-func (NoHooks) Session(*Context, bool) {}
+// OnSession does nothing.
+func (NoHooks) OnSession(*Context, bool) {}
 
-// Joined does nothing.
-func (NoHooks) Joined(*Context, Payload) {}
+// OnView does nothing.
+func (NoHooks) OnView(*Context, Payload) {}
 
-// StandingReceived does nothing.
-func (NoHooks) StandingReceived(*Context) {}
+// OnStanding does nothing.
+func (NoHooks) OnStanding(*Context) {}
 
-// DerivePushes does nothing.
-func (NoHooks) DerivePushes(*Context, *SharedValue) {}
+// DerivedPushes does nothing.
+func (NoHooks) DerivedPushes(*Context, *SharedValue) {}
 
-// Query adds nothing.
-func (NoHooks) Query(*Context, string, *SharedValue, *QueryResult) {}
+// OnQuery adds nothing.
+func (NoHooks) OnQuery(*Context, string, *SharedValue, *Accumulator) {}
 
-// IsInPlay returns false.
-func (NoHooks) IsInPlay() bool { return false }
+// InPlay returns false.
+func (NoHooks) InPlay() bool { return false }
 
-// Tick does nothing.
-func (NoHooks) Tick(*Context) {}
+// OnTick does nothing.
+func (NoHooks) OnTick(*Context) {}
 
-// Connected does nothing.
-func (NoHooks) Connected(*Context, string, bool) {}
+// OnConnection does nothing.
+func (NoHooks) OnConnection(*Context, string, bool) {}
 
-// Collected does nothing.
-func (NoHooks) Collected(*Context, TallyRequest, Tally, Uncounted) {}
+// OnTally does nothing.
+func (NoHooks) OnTally(*Context, TallyRequest, Tally, Uncounted) {}
 
-// Stoppage does nothing.
-func (NoHooks) Stoppage(*Context, Stoppage) {}
+// OnStoppage does nothing.
+func (NoHooks) OnStoppage(*Context, Stoppage) {}
 
 // View returns nil.
 func (NoHooks) View(*Context, string) Payload { return nil }
 
-// Replay returns p.
-func (NoHooks) Replay(_ *Context, _ uint64, _ string, p Payload) Payload { return p }
+// OnReplay returns p.
+func (NoHooks) OnReplay(_ *Context, _ uint64, _ string, p Payload) Payload { return p }
 
 // Standing returns nil.
 func (NoHooks) Standing(*Context) Payload { return nil }

@@ -9,7 +9,7 @@ import (
 // A worker has one Context, so a field that Begin misses would apply to all later handlers, of any entity.
 func TestBegin_ResetsWholeOutcome(t *testing.T) {
 	var c Context
-	*c.Outcome() = Outcome{Answer: Answer{Set: true}, Effects: make([]Effect, 1)}
+	*c.Outcome() = Outcome{Reply: Reply{Set: true}, Effects: make([]Effect, 1)}
 	for field, value := range reflect.ValueOf(c.Outcome()).Elem().Fields() {
 		switch {
 		case value.Kind() == reflect.Bool:

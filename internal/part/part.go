@@ -13,25 +13,25 @@ type Part interface {
 	// clients must not change the state, so the runtime calls Upgrade before them.
 	Upgrade(c *Context)
 
-	// Call handles a call or cast from a client (m.Client) or from another entity. If it does not reply, fail, forward or defer, the
-	// caller gets an empty map.
-	Call(c *Context, m *Message)
-	// Answered handles the reply to Context.Call, or the result of Context.Go. Unless status is CodeOK, p is the failure. A call that
+	// OnCall handles a call or cast from a client (m.Client), or a message of Ask or Deliver from another part. If it does not reply, fail,
+	// forward or defer, the caller gets an empty map.
+	OnCall(c *Context, m *Message)
+	// OnReply handles the reply to Context.Ask, or the result of a task. Unless status is CodeOK, p is the failure. A request that
 	// times out gets CodeUnavailable.
-	Answered(c *Context, tag string, status protocol.Code, p Payload)
-	// Delivered handles the outcome of Context.Deliver: once per message, and for one receiver in the order of sending. It runs only for
+	OnReply(c *Context, tag string, status protocol.Code, p Payload)
+	// OnDelivered handles the outcome of Context.Deliver: once per message, and for one receiver in the order of sending. It runs only for
 	// the messages that Capabilities.CheckOutcome accepts. After a panic it is retried.
-	Delivered(c *Context, d *Delivery)
-	// Timer handles a timer of Context.After or Context.AfterPlay.
-	Timer(c *Context, name string)
-	// Down runs once for each monitor whose target is down. During a network partition it may also have run on the other side, whose state is
-	// later discarded.
-	Down(c *Context, d Down)
-	// Left runs when a membership has ended. In a room it does not run after the room's own Context.Leave, only when the player's
+	OnDelivered(c *Context, d *Delivery)
+	// OnTimer handles a timer of EffectTimer or EffectPlayTimer.
+	OnTimer(c *Context, name string)
+	// OnDown runs once for each monitor whose target is down. During a network partition it may also have run on the other side, whose state
+	// is later discarded.
+	OnDown(c *Context, d Down)
+	// OnLeave runs when a membership has ended. In a room it does not run after the room's own EffectLeft, only when the player's
 	// session ends or an operator closes the room.
-	Left(c *Context, player string)
-	// Expiring can send last messages before Context.Close or Context.ExpireAfter deletes the part. If it fails, the deletion waits.
-	Expiring(c *Context)
+	OnLeave(c *Context, player string)
+	// OnClose can send last messages before Context.Close or Context.ExpireAfter deletes the part. If it fails, the deletion waits.
+	OnClose(c *Context)
 
 	// AppendSync appends a player's synchronized state to dst. It runs only with Capabilities.IsSynced. It must not change the state,
 	// and its effects are dropped.
@@ -42,45 +42,45 @@ type Part interface {
 type Player interface {
 	Part
 
-	// Session runs when a session begins or ends, in the topic without an id. It runs only with Capabilities.WatchesSession.
-	Session(c *Context, isOnline bool)
-	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
-	Joined(c *Context, view Payload)
-	// StandingReceived runs when the part has received its room's standing; see Membership.Standing.
-	StandingReceived(c *Context)
+	// OnSession runs when a session begins or ends, in the topic without an id. It runs only with Capabilities.WatchesSession.
+	OnSession(c *Context, isOnline bool)
+	// OnView sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
+	OnView(c *Context, view Payload)
+	// OnStanding runs when the part has received its room's standing; see Membership.Standing.
+	OnStanding(c *Context)
 
 	// The methods below must not change the state.
 
-	// DerivePushes computes pushes for the client from the room's standing. since is the standing of the last run whose pushes the client
-	// is known to get, or nil. DerivePushes runs only with Capabilities.DerivesPushes, and its other effects are dropped.
-	DerivePushes(c *Context, since *SharedValue)
-	// Query adds the player to the result of a query. Its effects are dropped.
-	Query(c *Context, event string, arg *SharedValue, result *QueryResult)
-	// IsInPlay reports whether the client must detect an unresponsive node within seconds.
-	IsInPlay() bool
+	// DerivedPushes computes pushes for the client from the room's standing. since is the standing of the last run whose pushes the client
+	// is known to get, or nil. DerivedPushes runs only with Capabilities.DerivesPushes, and its other effects are dropped.
+	DerivedPushes(c *Context, since *SharedValue)
+	// OnQuery adds the player to the result of a query. Its effects are dropped.
+	OnQuery(c *Context, event string, arg *SharedValue, result *Accumulator)
+	// InPlay reports whether the client must detect an unresponsive node within seconds.
+	InPlay() bool
 }
 
 // Room is the part of a game that all players of one topic share. It runs on one node, one message at a time.
 type Room interface {
 	Part
 
-	// Tick handles a tick of Context.Every. It need not call Context.Changed.
-	Tick(c *Context)
-	// Connected runs when a member's connection breaks while the session continues, and when the client is back. It runs only with
+	// OnTick handles a tick of EffectTickInterval. It need not call Context.Changed.
+	OnTick(c *Context)
+	// OnConnection runs when a member's connection breaks while the session continues, and when the client is back. It runs only with
 	// Capabilities.WatchesConnections. The event is lost if its node dies, or if the client reconnects first.
-	Connected(c *Context, player string, isConnected bool)
-	// Collected handles the result of Context.Collect: the exact sum over the players of all partitions. After a panic it is retried.
-	Collected(c *Context, request TallyRequest, t Tally, missing Uncounted)
-	// Stoppage runs when the play clock stops for long enough that players notice, and when it resumes. It runs only with
+	OnConnection(c *Context, player string, isConnected bool)
+	// OnTally handles the result of Context.Collect: the exact sum over the players of all partitions. After a panic it is retried.
+	OnTally(c *Context, request TallyRequest, t Tally, missing Uncounted)
+	// OnStoppage runs when the play clock stops for long enough that players notice, and when it resumes. It runs only with
 	// Capabilities.WatchesStoppages.
-	Stoppage(c *Context, s Stoppage)
+	OnStoppage(c *Context, s Stoppage)
 
 	// The methods below must not change the state, and their effects are dropped.
 
 	// View returns the reply to join, for a member who may have missed a push. It returns nil if the room has no view.
 	View(c *Context, player string) Payload
-	// Replay updates a push that a reconnecting member gets late, such as the seconds left for a question. It may return p itself.
-	Replay(c *Context, offset uint64, event string, p Payload) Payload
+	// OnReplay updates a push that a reconnecting member gets late, such as the seconds left for a question. It may return p itself.
+	OnReplay(c *Context, offset uint64, event string, p Payload) Payload
 	// Standing returns all that the player parts must know now. It runs only with Capabilities.HasStanding.
 	Standing(c *Context) Payload
 	// HoldsClock reports whether the part stops the play clock. The runtime calls it after each message.

@@ -57,8 +57,8 @@ func (p Page) merged(o Page) Page {
 	return sum
 }
 
-// QueryResult accumulates what the parts of one worker add to a query.
-type QueryResult struct {
+// Accumulator accumulates what the parts of one worker add to a query.
+type Accumulator struct {
 	Slots  [TallySlots]int64
 	Scores []Scored
 	Rows   []Row
@@ -66,7 +66,7 @@ type QueryResult struct {
 }
 
 // Tally returns the sum.
-func (r *QueryResult) Tally() Tally {
+func (r *Accumulator) Tally() Tally {
 	t := Tally{Slots: r.Slots, Failed: r.Failed, Page: Page{Rows: r.Rows}.merged(Page{})}
 	t.SetScores(r.Scores)
 	return t

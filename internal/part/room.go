@@ -7,7 +7,7 @@ type EndReason string
 
 // The reasons.
 const (
-	EndExpected EndReason = ""        // the client has asked for it, so it needs no push
+	EndExpected EndReason = ""        // the client expects it, so it gets no push
 	EndRemoved  EndReason = "removed" // the game has removed this member
 	EndClosed   EndReason = "closed"  // the game or an operator has closed the room
 	EndExpired  EndReason = "expired" // the room was idle for too long
@@ -23,13 +23,13 @@ func (c *Context) PushToStream(event string, v any, class Class) uint64 {
 	return c.StreamOffset()
 }
 
-// SpectatorGroup is the group of the members without a seat. It is the only group that player parts know of; see Membership.
-const SpectatorGroup = "spectators"
+// Spectators is the group of the members without a seat. It is the only group that player parts know of; see Membership.
+const Spectators = "spectators"
 
 // HasOnlyPushed (room part) reports whether the handler has done nothing but change the part's state and push.
 func (c *Context) HasOnlyPushed() bool {
 	for i := range c.out.Effects {
-		if kind := c.out.Effects[i].Kind; kind != EffectAnnounce && kind != EffectBroadcast {
+		if kind := c.out.Effects[i].Kind; kind != EffectSend && kind != EffectBroadcast {
 			return false
 		}
 	}

@@ -30,7 +30,7 @@ func (h accountOwner) EnsureAccount() *accounts.Account {
 	return h.player.account
 }
 
-func (h host) InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer {
+func (h host) InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Reply {
 	return accounts.InterceptDelivery(w, accountOwner(h), m)
 }
 
@@ -40,7 +40,7 @@ func (h host) IsDrained() bool { return h.player.account.Stored().Erasure > acco
 
 func (h accountOwner) HasCommittedState() bool { return h.player.hasCommittedGameState() }
 
-func (h accountOwner) RejectCall(call envelope.Envelope, reason part.Answer) {
+func (h accountOwner) RejectCall(call envelope.Envelope, reason part.Reply) {
 	h.player.replyToEntity(&call, reason, 0)
 }
 

@@ -27,7 +27,7 @@ type admission struct {
 	event        string
 	isForOwnView bool // the runtime handles the call, which is about the part's synchronized state
 
-	rejection      part.Answer
+	rejection      part.Reply
 	bypassesOutbox bool // the outbox is the bottleneck, so the rejection must not wait in it
 }
 
@@ -60,7 +60,7 @@ func (a *admission) admit() bool {
 }
 
 // reject records the reply for the client, and returns false.
-func (a *admission) reject(reply part.Answer) bool {
+func (a *admission) reject(reply part.Reply) bool {
 	a.rejection = reply
 	return false
 }

@@ -169,7 +169,7 @@ func (p *Entity) chooseBarrier(topic string) {
 }
 
 // refuseBypassingOutbox rejects a call at once, ahead of everything that waits in the outbox.
-func (p *Entity) refuseBypassingOutbox(ref uint64, a *part.Answer) {
+func (p *Entity) refuseBypassingOutbox(ref uint64, a *part.Reply) {
 	f := wire.AppendReplyError(nil, ref, a.Code, a.Text, a.Retry.Milliseconds())
 	// an error means that the gateway is gone, and the socket with it
 	_ = p.deps.Replica.Router.ToNode(p.session.node, new(envelope.NewOut(p.session.conn, 0, f)))
@@ -259,7 +259,7 @@ func (p *Entity) callPart(w *shard.Worker, c *clientCall, pt *entity.Part, event
 	p.local.partServices.awaited = prerequisite{}
 
 	out := p.Call(w, pt)
-	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
+	p.pauseIfVetoed(w.Now(), pt, &out.Reply)
 	switch {
 	case out.Forward && pt.Game().Room == nil:
 		p.replyAtOnce(c, &noEvent)
@@ -278,7 +278,7 @@ func (p *Entity) callPart(w *shard.Worker, c *clientCall, pt *entity.Part, event
 	case out.Deferred:
 		p.addOpenCall(c, openCall{fingerprint: fingerprintOf(&c.Call), deferral: outcome.NewDeferral(w.Now())})
 	default:
-		p.replyAtOnce(c, &out.Answer)
+		p.replyAtOnce(c, &out.Reply)
 	}
 
 	if p.dirty&dirtyState == 0 && len(out.Effects) == 0 { // a read
@@ -306,7 +306,7 @@ var (
 )
 
 // refuseWithoutCaching replies to a call that is not executed. It leaves the reply that is cached under the ref unchanged.
-func (p *Entity) refuseWithoutCaching(ref uint64, a part.Answer) {
+func (p *Entity) refuseWithoutCaching(ref uint64, a part.Reply) {
 	p.local.out.frames = wire.AppendReplyError(p.local.out.frames, ref, a.Code, a.Text, -1)
 	p.deps.Metrics.countFailure(a.Code)
 }
@@ -322,7 +322,7 @@ var (
 
 // findOrCreatePart returns the player part that handles a topic's calls, and creates it if there is none. pt is nil if the game has only a
 // room. refusal is nil, or the reply that rejects the call.
-func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, refusal *part.Answer) {
+func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, refusal *part.Reply) {
 	for _, pt := range p.parts {
 		if pt.Topic == string(topic) && pt.Game().Player != nil { // otherwise it is only a placeholder for stored state
 			return pt, pt.Game(), nil
@@ -409,7 +409,7 @@ func (p *Entity) addOpenCall(c *clientCall, o openCall) {
 }
 
 // replyAtOnce replies to a call that was never open. The rejection of a cast is only reported.
-func (p *Entity) replyAtOnce(c *clientCall, a *part.Answer) {
+func (p *Entity) replyAtOnce(c *clientCall, a *part.Reply) {
 	switch {
 	case c.Ref == 0 && a.Code != protocol.CodeOK:
 		p.ReportCastAnswer(string(c.Topic), p.local.eventNames.intern(c.Event), a)
@@ -421,7 +421,7 @@ func (p *Entity) replyAtOnce(c *clientCall, a *part.Answer) {
 }
 
 // completeOpenCall replies to a call that has waited for a room, or for the game's deferred reply.
-func (p *Entity) completeOpenCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
+func (p *Entity) completeOpenCall(ref uint64, a *part.Reply, isNotedByRoom bool) {
 	if p.session == nil {
 		return
 	}
@@ -443,7 +443,7 @@ func (p *Entity) completeOpenCall(ref uint64, a *part.Answer, isNotedByRoom bool
 // sendAndCacheReply replies to the client. If the call may have changed something, in this message or before it, it also caches the reply,
 // because the client may miss the reply and retry. It caches a final rejection too. Otherwise a second attempt could succeed while "not
 // enough money" is still on its way to the client.
-func (p *Entity) sendAndCacheReply(o *openCall, a *part.Answer, hasChangedBefore bool) {
+func (p *Entity) sendAndCacheReply(o *openCall, a *part.Reply, hasChangedBefore bool) {
 	s := p.session
 	ref := o.ref
 	if o.stateTopic != "" {

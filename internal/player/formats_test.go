@@ -25,7 +25,7 @@ func TestFormats(t *testing.T) {
 	recorder, now := p.local.Recorder, time.Unix(3, 0)
 	recorder.Add(now, tally.Origin{}, "quiz:a", "round", 0, 1)
 	recorder.Add(now, tally.Origin{}, "quiz:a", "round", 1, -2)
-	recorder.Score(now, tally.Origin{}, "quiz:a", "round", part.Scored{Label: "Ann", Score: 7})
+	recorder.SetScore(now, tally.Origin{}, "quiz:a", "round", part.Scored{Label: "Ann", Score: 7})
 	recorder.Commit(now, contributor{p})
 	recorder.Record(&sections, &p.contributions)
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},

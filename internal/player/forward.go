@@ -166,7 +166,7 @@ func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
 
 // handleRoomAnswer handles the room's reply to an open call of the client. The player part may act on the reply, or change it, before the
 // client gets it.
-func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, isNoted bool) {
+func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Reply, isNoted bool) {
 	p.DependOn(o.forwarded.Topic)
 	switch pt := p.findPart(o.forwarded.Topic); {
 	case a.Code == protocol.CodeConflict && !isNoted && o.ref < stateRefBase: // the other call with this ref may still be retried
@@ -209,13 +209,13 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	p.completeOpenCall(o.ref, &a, isNoted)
 }
 
-// letPartAmendJoinAnswer lets the player part change the room's reply to join, and returns the result; see part.Player.Joined.
-func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Answer) part.Answer {
-	var partAnswer part.Answer
+// letPartAmendJoinAnswer lets the player part change the room's reply to join, and returns the result; see part.Player.OnView.
+func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Reply) part.Reply {
+	var partAnswer part.Reply
 	isDone := p.Invoke(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {
 		c.To.Client = true // so that the reply is checked against the limits of a frame
-		pt.Player.Joined(c, roomAnswer.Payload)
-		partAnswer = c.Outcome().Answer
+		pt.Player.OnView(c, roomAnswer.Payload)
+		partAnswer = c.Outcome().Reply
 	})
 
 	switch {

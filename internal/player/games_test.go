@@ -36,7 +36,7 @@ type watcher struct {
 	heard string
 }
 
-func (p *watcher) Call(c *part.Context, m *part.Message) {
+func (p *watcher) OnCall(c *part.Context, m *part.Message) {
 	if m.Event == "pass" {
 		c.Forward()
 		return
@@ -44,7 +44,7 @@ func (p *watcher) Call(c *part.Context, m *part.Message) {
 	c.Reply(part.NewMap().Text("heard", p.heard))
 }
 
-func (p *watcher) Left(c *part.Context, player string) {
+func (p *watcher) OnLeave(c *part.Context, player string) {
 	p.heard += "left " + player + ";"
 	c.Changed()
 	c.Push("heard", part.NewMap().Text("what", "left"))
@@ -60,11 +60,11 @@ func (p *watcher) Restore(b []byte) error {
 type probe struct {
 	part.NoHooks
 	n        int64 // the number of state changes
-	waiting  []part.ReplyTo
+	waiting  []part.Caller
 	isInPlay bool // not saved
 }
 
-func (p *probe) IsInPlay() bool { return p.isInPlay }
+func (p *probe) InPlay() bool { return p.isInPlay }
 
 func (p *probe) done(c *part.Context) *part.Map {
 	p.n++
@@ -72,7 +72,7 @@ func (p *probe) done(c *part.Context) *part.Map {
 	return part.NewMap().Int("n", p.n)
 }
 
-func (p *probe) Call(c *part.Context, m *part.Message) {
+func (p *probe) OnCall(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	switch m.Event {
 	case "add":
@@ -107,7 +107,7 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		c.Tallies.Add(c.Me.Topic, "r", 1, 1)
 		runtime.Goexit()
 	case "busy":
-		c.Outcome().Answer = part.Failed(protocol.CodeBusy, time.Second, "later")
+		c.Outcome().Reply = part.Failed(protocol.CodeBusy, time.Second, "later")
 	case "defer":
 		p.waiting = append(p.waiting, c.Defer())
 		p.done(c)
@@ -126,10 +126,10 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		c.Outcome().Forward = c.Outcome().CatchUp
 	case "ask":
 		for range f.IntOr("times", 1) {
-			c.Call(part.Address{Topic: "rooms:far"}, "question", nil, "tag")
+			c.Ask(part.Address{Topic: "rooms:far"}, "question", nil, "tag")
 		}
 	case "join":
-		c.Call(part.Address{Topic: c.Me.Topic}, "join", nil, "join")
+		c.Ask(part.Address{Topic: c.Me.Topic}, "join", nil, "join")
 	case "expire":
 		p.done(c)
 		c.ExpireAfter(time.Duration(f.Int("ms")) * time.Millisecond)
@@ -139,7 +139,7 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		skipRoomCheck(c)
 		topic, round := c.Me.Topic, f.Text("round")
 		isAdded := c.Tallies.Add(topic, round, int(f.Int("slot")), 1) && c.Tallies.Add(topic, round, 0, 1)
-		c.Reply(part.NewMap().Bool("ok", isAdded && c.Tallies.Score(topic, round, part.Scored{Player: c.Me.Player, Label: "nick", Score: 7})))
+		c.Reply(part.NewMap().Bool("ok", isAdded && c.Tallies.SetScore(topic, round, part.Scored{Player: c.Me.Player, Label: "nick", Score: 7})))
 		c.Changed()
 	case "role":
 		c.Reply(part.NewMap().Text("role", m.Role).Bool("client", m.Client))
@@ -151,12 +151,12 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 	}
 }
 
-func (p *probe) Answered(c *part.Context, tag string, status protocol.Code, _ part.Payload) {
+func (p *probe) OnReply(c *part.Context, tag string, status protocol.Code, _ part.Payload) {
 	p.done(c)
 	c.Push("answered", part.NewMap().Text("tag", tag).Text("status", string(status)))
 }
 
-func (p *probe) Timer(c *part.Context, name string) {
+func (p *probe) OnTimer(c *part.Context, name string) {
 	p.done(c)
 	if p.n < 3 {
 		panic("not yet") // the count is lost with it
@@ -164,12 +164,12 @@ func (p *probe) Timer(c *part.Context, name string) {
 	c.Push("rang", nil)
 }
 
-func (p *probe) StandingReceived(c *part.Context) {
+func (p *probe) OnStanding(c *part.Context) {
 	p.done(c)
 	c.Push("news", nil)
 }
 
-func (p *probe) Left(c *part.Context, player string) {
+func (p *probe) OnLeave(c *part.Context, player string) {
 	c.Push("left", part.NewMap().Text("player", player))
 }
 
@@ -202,7 +202,7 @@ func (p *probe) Restore(b []byte) error {
 		session, _ := cur.Text()
 		ref, _ := cur.Int()
 		isClient, _ := cur.Bool()
-		p.waiting = append(p.waiting, part.ReplyTo{Key: string(key), Session: string(session), Ref: uint64(ref), Client: isClient})
+		p.waiting = append(p.waiting, part.Caller{Key: string(key), Session: string(session), Ref: uint64(ref), Client: isClient})
 	}
 	return nil
 }

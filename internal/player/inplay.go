@@ -46,7 +46,7 @@ func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 		isChosen := topic == "" || topic == pt.Topic || p.speaksForRoom(pt, topic)
 		isPartInPlay := false
 		if isChosen {
-			p.ReadStatus(pt, func() { isPartInPlay = pt.Player.IsInPlay() })
+			p.ReadStatus(pt, func() { isPartInPlay = pt.Player.InPlay() })
 		}
 		if !isPartInPlay {
 			continue

@@ -134,7 +134,7 @@ func (p *Entity) hoardsMemberships() bool {
 // vetoCallToRoom returns a rejection if the memory budget forbids the client to call a room now, and otherwise nil. The room does not know
 // who is over budget, so the player's entity decides. A player who is over budget may still call the rooms that it has joined, as long as
 // other entities hold little memory for it.
-func (p *Entity) vetoCallToRoom(now time.Time, origin callOrigin, topic, event string) *part.Answer {
+func (p *Entity) vetoCallToRoom(now time.Time, origin callOrigin, topic, event string) *part.Reply {
 	if !p.deps.Memory.IsCounting() || event == "leave" {
 		return nil
 	}
@@ -159,7 +159,7 @@ func (h host) StateBytes() (bytes int) {
 }
 
 // Veto implements entity.Host.
-func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer {
+func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Reply {
 	p := h.player
 	c := &p.local.Context
 	now := p.local.partServices.now
@@ -192,7 +192,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer 
 
 // pauseIfVetoed runs after the handler of a client's call. If the call was rejected for memory, it starts the pause that checkVetoPause
 // enforces. A call that was to be forwarded to a room has cost little when it is rejected, and needs no pause.
-func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answer) {
+func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Reply) {
 	if entity.IsMemoryRefusal(answer) && !p.local.Context.Outcome().Forward {
 		f := p.ensureFootprint()
 		f.vetoedUntil = now.Add(entity.HoldsTooMuch.Retry)
@@ -204,7 +204,7 @@ func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answ
 func countMessagesToOthers(out *part.Outcome) (messages, payloadBytes int) {
 	for i := range out.Effects {
 		switch e := &out.Effects[i]; e.Kind {
-		case part.EffectCall, part.EffectCast, part.EffectDeliver, part.EffectGo:
+		case part.EffectAsk, part.EffectCast, part.EffectDeliver, part.EffectStartTask:
 			messages++
 			payloadBytes += len(e.Payload)
 		default:

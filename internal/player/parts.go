@@ -21,7 +21,7 @@ import (
 var errNotHere = errors.New("the session does not belong to this connection: the connection was replaced, or its login is not complete")
 
 // Part implements entity.Host.
-func (h host) Part(topic string) (*entity.Part, *part.Answer) {
+func (h host) Part(topic string) (*entity.Part, *part.Reply) {
 	pt, _, refusal := h.player.findOrCreatePart([]byte(topic))
 	if pt == nil && refusal == nil {
 		return nil, &noPart
@@ -82,8 +82,8 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	switch e.Kind { // the runtime executes the others, or only rooms have them
 	case part.EffectPush:
 		h.player.pushToOwnStream(e.Event, e.Payload)
-	case part.EffectAnswer:
-		h.player.answerDeferredCall(w.Now(), e.To, e.Answer)
+	case part.EffectReply:
+		h.player.answerDeferredCall(w.Now(), e.To, e.Reply)
 	default:
 		return false
 	}
@@ -140,7 +140,7 @@ func (p *Entity) prepareHandlerContext(w *shard.Worker, pt *entity.Part) *part.F
 }
 
 // answerDeferredCall sends a reply to the client or entity that waits for it.
-func (p *Entity) answerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer) {
+func (p *Entity) answerDeferredCall(now time.Time, to part.Caller, a part.Reply) {
 	if !to.Client {
 		p.AnswerDeferredCall(now, to, a, p.local.Context.Outcome().Durable)
 		return
@@ -191,11 +191,11 @@ func (p *Entity) executeEntityCall(w *shard.Worker, pt *entity.Part, e *envelope
 	p.local.msg = entity.MessageOf(e)
 	f.Message = &p.local.msg
 	f.Wants = e.Kind == envelope.Call
-	f.To = part.ReplyTo{Key: e.From, Ref: e.Ref}
+	f.To = part.Caller{Key: e.From, Ref: e.Ref}
 
 	out := p.Call(w, pt)
 	if out.Forward {
-		out.Answer = part.Failed(protocol.CodeInternal, -1, "a message of another entity was forwarded")
+		out.Reply = part.Failed(protocol.CodeInternal, -1, "a message of another entity was forwarded")
 	}
 
 	var flags envelope.Flags
@@ -204,13 +204,13 @@ func (p *Entity) executeEntityCall(w *shard.Worker, pt *entity.Part, e *envelope
 		flags = envelope.FlagNoted
 	}
 	if !out.Deferred {
-		p.replyToEntity(e, out.Answer, flags)
+		p.replyToEntity(e, out.Reply, flags)
 	}
 	p.Execute(w, pt, out)
 }
 
 // replyToEntity replies to a call. It ignores a cast.
-func (p *Entity) replyToEntity(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
+func (p *Entity) replyToEntity(call *envelope.Envelope, a part.Reply, flags envelope.Flags) {
 	if call.Kind == envelope.Call {
 		reply := call.Reply(a)
 		reply.Flags |= flags
@@ -218,12 +218,12 @@ func (p *Entity) replyToEntity(call *envelope.Envelope, a part.Answer, flags env
 	}
 }
 
-// presenceAnswer returns the reply to part.Context.Find: whether the player has a session, and whether it has a socket.
-func (p *Entity) presenceAnswer() part.Answer {
+// presenceAnswer returns the reply to monitor.Find: whether the player has a session, and whether it has a socket.
+func (p *Entity) presenceAnswer() part.Reply {
 	if p.session == nil {
 		return part.Failed(protocol.CodeNotFound, -1, "the player is not here")
 	}
-	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.session.conn != 0).Payload()}
+	return part.Reply{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.session.conn != 0).Payload()}
 }
 
 func (p *Entity) handleNodeCall(w *shard.Worker, e *envelope.Envelope) {

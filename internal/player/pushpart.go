@@ -12,9 +12,9 @@ var pushGame = part.Game{Name: "player", Player: part.SingleKind(part.Capabiliti
 // player part of its own.
 type pusher struct{ part.Stateless }
 
-// Call implements part.Player.
-func (pusher) Call(c *part.Context, m *part.Message) {
-	if !m.Once {
+// OnCall implements part.Player.
+func (pusher) OnCall(c *part.Context, m *part.Message) {
+	if !m.IsDeliver {
 		c.Fail(protocol.CodeNotFound, "no such game")
 		return
 	}

@@ -33,7 +33,7 @@ func (h host) Refresh(w *shard.Worker, q *entity.Request) {
 }
 
 // ShouldRetry implements entity.Requester.
-func (h host) ShouldRetry(w *shard.Worker, q *entity.Request, a part.Answer) bool {
+func (h host) ShouldRetry(w *shard.Worker, q *entity.Request, a part.Reply) bool {
 	hasTime := q.GiveUpAt.After(w.Now())
 	isPoll := q.Event == tally.PollEvent
 	switch {
@@ -50,7 +50,7 @@ func (h host) ShouldRetry(w *shard.Worker, q *entity.Request, a part.Answer) boo
 }
 
 // Answered implements entity.Requester.
-func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Answer, flags envelope.Flags) {
+func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Reply, flags envelope.Flags) {
 	p := h.player
 	if q.Kind == envelope.Resume {
 		p.handleResumeAnswer(w, q.Topic, a, flags.Has(envelope.FlagMissed))

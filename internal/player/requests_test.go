@@ -18,7 +18,7 @@ import (
 // repeatDelay is the delay before the first retry of a request without a reply.
 const repeatDelay = 3 * time.Second
 
-var okAnswer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
+var okAnswer = part.Reply{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 
 // notedReply returns a room's reply to a call whose outcome it has cached.
 func notedReply(call sent) envelope.Envelope {

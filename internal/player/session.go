@@ -215,7 +215,7 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 }
 
 // handleResumeAnswer handles a room's reply to a resume.
-func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer, hasMissed bool) {
+func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Reply, hasMissed bool) {
 	r := p.session.resume
 	switch a.Code {
 	case protocol.CodeOK:
@@ -424,7 +424,7 @@ func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
 	}
 	for _, topic := range p.local.sessionTopics {
 		pt := p.PartOf(topic)
-		p.Invoke(w, pt, part.Handler{Kind: part.OnSession}, func(c *part.Context) { pt.Player.Session(c, isOnline) })
+		p.Invoke(w, pt, part.Handler{Kind: part.OnSession}, func(c *part.Context) { pt.Player.OnSession(c, isOnline) })
 	}
 }
 

@@ -240,7 +240,7 @@ func TestResume_LimitsConcurrentRooms(t *testing.T) {
 			}
 			for _, s := range asked {
 				answered[s.Topic] = true
-				r.Post(s.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
+				r.Post(s.Reply(part.Reply{Set: true, Code: protocol.CodeOK}))
 			}
 		}
 
@@ -361,7 +361,7 @@ func TestResume_WaitsForSlowRoom(t *testing.T) {
 			if repeats := len(r.routed()); repeats != 2 {
 				t.Errorf("the request was repeated %d times in 10s, want twice: after 3s and 9s", repeats)
 			}
-			r.Post(request.Reply(part.Answer{Set: true, Code: code}))
+			r.Post(request.Reply(part.Reply{Set: true, Code: code}))
 			if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed || h.goaway != nil {
 				t.Fatalf("client output after a late %s = %+v, want a resume", code, h)
 			}
@@ -714,7 +714,7 @@ func TestPartCall_AlwaysGetsReply(t *testing.T) {
 		if h := r.conn(1); len(h.pushes) != many-4096 {
 			t.Fatalf("%d calls failed at once, want those beyond 4096", len(h.pushes))
 		}
-		time.Sleep(part.CallTimeout)
+		time.Sleep(part.AskTimeout)
 		wantN(t, r.call(1, 1, "solo:", "get", nil), many)
 	})
 }

@@ -82,7 +82,7 @@ func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 		if p.HasUnstoredParts() {
 			p.chooseBarrier(pt.Topic)
 		}
-		if !p.RunReadOnly(w, pt, part.OnPushes, func(c *part.Context) { pt.Player.DerivePushes(c, since) }) {
+		if !p.RunReadOnly(w, pt, part.DerivedPushes, func(c *part.Context) { pt.Player.DerivedPushes(c, since) }) {
 			continue
 		}
 		for i, effects := 0, p.local.Context.Outcome().Effects; i < len(effects); i++ {

@@ -46,7 +46,7 @@ func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 			t.Fatalf("replies before the standing = %+v, want none", got)
 		}
 		for _, asked := range r.routed() {
-			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
+			r.Post(asked.Reply(part.Reply{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
 		}
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 || got[1].Status != protocol.CodeOK {
 			t.Errorf("replies after the standing = %+v, want both in order", got)
@@ -151,7 +151,7 @@ func TestStanding_ParkedCallsKeepOrderIfRoomIsBusy(t *testing.T) {
 		r.send(1, frames(wire.AppendCall(wire.AppendCall(nil, 1, "quiz:a", "catch up", nil), 2, "quiz:a", "add", part.EmptyMap)))
 		asked := r.routed()
 		r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
-		r.Post(asked[1].Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
+		r.Post(asked[1].Reply(part.Reply{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 {
 			t.Errorf("replies after the standing = %+v, want both in order", got)
 		}

@@ -139,7 +139,7 @@ func TestDurableMessage_OutcomePersistedBeforeAck(t *testing.T) {
 		}
 
 		new(deliver.Endpoint).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
-			outbox(func(e *envelope.Envelope) { r.Post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
+			outbox(func(e *envelope.Envelope) { r.Post(*e) }), func(*deliver.Incoming) part.Reply { return part.Reply{Code: protocol.CodeOK} })
 		if confirmation := nextBatch(); confirmation.First() != nil || isPending() {
 			t.Errorf("confirmation = %v, pending in the store = %t, want an empty batch and false", confirmation, isPending())
 		}

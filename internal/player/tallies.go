@@ -31,13 +31,13 @@ func (ps *partServices) Add(topic, round string, slot int, n int64) bool {
 	return true
 }
 
-// Score implements part.Tallies.
-func (ps *partServices) Score(topic, round string, s part.Scored) bool {
+// SetScore implements part.Tallies.
+func (ps *partServices) SetScore(topic, round string, s part.Scored) bool {
 	key, ok := ps.resolveRound(topic, round)
 	if !ok {
 		return false
 	}
-	if !ps.player.local.Recorder.Score(ps.now, ps.tallyOrigin(), topic, key, s) {
+	if !ps.player.local.Recorder.SetScore(ps.now, ps.tallyOrigin(), topic, key, s) {
 		ps.parkUnlessFinal(topic, round)
 		return false
 	}
@@ -60,7 +60,7 @@ func (ps *partServices) resolveRound(topic, round string) (key string, ok bool) 
 	case m.Client:
 		ps.park(currentStanding)
 		return "", false
-	case m.Once && ps.now.UnixNano()-pt.CheckedAt > int64(roomCheckTTL):
+	case m.IsDeliver && ps.now.UnixNano()-pt.CheckedAt > int64(roomCheckTTL):
 		p.local.Context.Outcome().IsParked = true // the sender retries
 		p.ensureRoomChecks().Enqueue(topic)
 		return "", false

@@ -137,7 +137,7 @@ func (p *Entity) cancelStateRequests(topic string) {
 
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
-	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
+	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.OnLeave(c, p.Name()) })
 	p.storeBinding(pt)
 	if pt != nil && standings.Follows(follower{p}, pt) {
 		p.local.Subscribers.Add(follower{p}, topic)

@@ -99,7 +99,7 @@ func (p *Entity) repairTopic(w *shard.Worker, topic string, conn uint64) {
 
 // sendTopicState sends a topic's state to the client. If the game cannot reply now, the client has to resume: without the state it would
 // not know what it missed.
-func (p *Entity) sendTopicState(topic string, a *part.Answer) {
+func (p *Entity) sendTopicState(topic string, a *part.Reply) {
 	switch {
 	case a.Code == protocol.CodeOK:
 		p.flushToClient()

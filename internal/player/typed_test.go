@@ -17,7 +17,7 @@ type rawAccount struct {
 	balance, deposits int64
 }
 
-func (a *rawAccount) Call(c *part.Context, m *part.Message) {
+func (a *rawAccount) OnCall(c *part.Context, m *part.Message) {
 	if m.Event != "deposit" {
 		c.Fail(protocol.CodeNotFound, "no event %q", m.Event)
 		return

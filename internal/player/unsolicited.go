@@ -100,7 +100,7 @@ func (p *Entity) pushInvitation(now time.Time, e *envelope.Envelope) {
 // vetoUnsolicitedPushes returns a rejection if the handler of another entity's message pushes more to the client than the player's limit
 // allows, and otherwise nil. The handler is then rolled back: a Deliver message waits at its sender, a call fails with the code busy, and a
 // cast is lost.
-func (p *Entity) vetoUnsolicitedPushes(now time.Time, m *part.Message, out *part.Outcome) *part.Answer {
+func (p *Entity) vetoUnsolicitedPushes(now time.Time, m *part.Message, out *part.Outcome) *part.Reply {
 	bytes := 0
 	for i := range out.Effects {
 		if e := &out.Effects[i]; e.Kind == part.EffectPush {

@@ -51,7 +51,7 @@ func hasOwnView(pt *entity.Part) bool {
 // handleViewCall handles join, leave or sync for a topic whose player part is synchronized to the client; see hasOwnView.
 func (p *Entity) handleViewCall(c *clientCall, topic, event string) {
 	s := p.session
-	answer := part.Answer{Set: true, Code: protocol.CodeOK}
+	answer := part.Reply{Set: true, Code: protocol.CodeOK}
 	if event == joinEvent {
 		answer.Payload = viewJoined
 	}

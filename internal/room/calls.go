@@ -106,7 +106,7 @@ func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-func isAcceptedJoin(call *envelope.Envelope, answer part.Answer) bool {
+func isAcceptedJoin(call *envelope.Envelope, answer part.Reply) bool {
 	return call.Flags.Has(envelope.FlagClient) && call.Event == part.JoinEvent && answer.Code == protocol.CodeOK
 }
 
@@ -131,7 +131,7 @@ func (r *Entity) answerIfNoted(e *envelope.Envelope) (isHandled bool) {
 // executeCall lets the room handle a call, and executes the effects. flags say whether the caller is a member
 // now, or has ceased to be one.
 func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
-	m *part.Message) (answer part.Answer, flags envelope.Flags, isDeferred bool) {
+	m *part.Message) (answer part.Reply, flags envelope.Flags, isDeferred bool) {
 	r.prepareHandlerContext(w, e, m)
 	out := r.Call(w, r.game)
 	hasEffect := out.Changed || len(out.Effects) > 0
@@ -146,7 +146,7 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	r.repliesAtOnce = false
 	changes := r.local.callChanges
 
-	answer = out.Answer
+	answer = out.Reply
 	switch {
 	case out.Deferred:
 	case r.members.wasFull:
@@ -221,7 +221,7 @@ func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReaso
 
 func (m *member) joinNote(ref uint64, isDurable bool) outcome.Note {
 	return outcome.Note{Name: outcome.Name{Session: m.session, Ref: ref}, Phase: outcome.Joined, IsDurable: isDurable,
-		Answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.WithOffset(part.EmptyMap, m.joinOffset)}}
+		Answer: part.Reply{Set: true, Code: protocol.CodeOK, Payload: part.WithOffset(part.EmptyMap, m.joinOffset)}}
 }
 
 // prepareHandlerContext prepares the context for a call or cast.
@@ -232,7 +232,7 @@ func (r *Entity) prepareHandlerContext(w *shard.Worker, e *envelope.Envelope, m 
 
 	r.members.currentCall = e
 	f.Message = m
-	f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
+	f.To = part.Caller{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
 	f.Wants = e.Kind != envelope.Cast
 
 	if m.Client {
@@ -266,7 +266,7 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 
 // sendReply replies to a call. The reply goes to the player's entity, which knows the client, and reports whether the player is a member. A
 // cast gets a reply only if it changed the membership.
-func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
+func (r *Entity) sendReply(call *envelope.Envelope, a part.Reply, flags envelope.Flags) {
 	if call.Kind == envelope.NodeCall {
 		r.ReplyToNode(call.Ref, a)
 		return
@@ -295,7 +295,7 @@ func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 		reply.Flags = reply.Flags&^envelope.FlagLeft | envelope.FlagJoined
 		reply.Conn = m.conn
 		reply.Node = m.node
-		if m.group == part.SpectatorGroup {
+		if m.group == part.Spectators {
 			reply.Flags |= envelope.FlagSpectator
 		}
 	}
@@ -315,7 +315,7 @@ func (r *Entity) refuseAsBusy(call *envelope.Envelope) {
 	_ = r.deps.Replica.Router.Route(new(call.Reply(a))) // if this is lost, the caller retries
 }
 
-func (r *Entity) reportIfRefusedCast(e *envelope.Envelope, a *part.Answer) {
+func (r *Entity) reportIfRefusedCast(e *envelope.Envelope, a *part.Reply) {
 	if e.Kind == envelope.Cast && e.Flags.Has(envelope.FlagClient) {
 		r.ReportCastAnswer(r.topic, e.Event, a)
 	}

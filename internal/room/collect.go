@@ -245,7 +245,7 @@ func (co *collector) finish(w *shard.Worker, request part.TallyRequest, c *tally
 		missing.Players += r.members.countByPartition.Get(partition)
 	}
 
-	handle := func(ctx *part.Context) { r.game.Room.Collected(ctx, request, c.sum, missing) }
+	handle := func(ctx *part.Context) { r.game.Room.OnTally(ctx, request, c.sum, missing) }
 	if r.Invoke(w, r.game, part.Handler{Kind: part.OnTally}, handle) {
 		if cd != nil {
 			co.closed.add(r.clusterTime(w), co.attempt(request, c.attempt))

@@ -134,7 +134,7 @@ func TestCollect(t *testing.T) {
 	})
 }
 
-// If the room's Collected handler fails, the sum is delivered again later.
+// If the room's OnTally fails, the sum is delivered again later.
 func TestCollect_SumSurvivesHandlerFailure(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		all := func(asked []sent) {

@@ -12,8 +12,8 @@ import (
 	"gamed/internal/wire"
 )
 
-// Tick counts, and announces the 30th tick in the stream.
-func (r *club) Tick(c *part.Context) {
+// OnTick counts, and announces the 30th tick in the stream.
+func (r *club) OnTick(c *part.Context) {
 	r.n++
 	if r.n == 30 {
 		c.PushToStream("thirty", nil, part.ClassKept)

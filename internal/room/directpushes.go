@@ -33,7 +33,7 @@ type directPushLimiter struct {
 
 // Veto implements entity.Host. It rejects a client's call whose push to one other member exceeds that member's rate limit. It does not
 // check the memory budget, because the calling player's entity does that.
-func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Answer {
+func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Reply {
 	r := h.room
 	c := &r.local.Context
 	if !c.Message.Client || r.members.Len() <= 2 || entity.IsPrivileged(c.Message.Role) { // two members have chosen each other
@@ -59,7 +59,7 @@ func findDirectPush(out *part.Outcome, caller string) (receiver string, bytes in
 	for i := range out.Effects {
 		e := &out.Effects[i]
 		switch to := e.Address.Player; {
-		case e.Kind != part.EffectAnnounce || e.Class != part.ClassKept || to == caller:
+		case e.Kind != part.EffectSend || e.Class != part.ClassKept || to == caller:
 		case to == "" || receiver != "" && to != receiver:
 			return "", 0
 		default:

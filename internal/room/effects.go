@@ -25,7 +25,7 @@ type host struct{ room *Entity }
 var noTopic = part.Failed(protocol.CodeNotFound, -1, "no such topic")
 
 // Part implements entity.Host. "" is the scope of the room's timers and monitors.
-func (h host) Part(topic string) (*entity.Part, *part.Answer) {
+func (h host) Part(topic string) (*entity.Part, *part.Reply) {
 	if r := h.room; r.game != nil && (topic == "" || topic == r.topic) {
 		return r.game, nil
 	}
@@ -76,7 +76,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		r.stream.Skip(&r.local.Change)
 		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Skip(r.stream.Offset())))
 		r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
-	case part.EffectAnnounce:
+	case part.EffectSend:
 		r.sendPushOutsideStream(e)
 	case part.EffectGroup:
 		if m := r.members.byName[e.Name]; m != nil {
@@ -99,8 +99,8 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		r.startCountdown(w, stoppage.Key{Name: e.Name}, e.After)
 	case part.EffectTimer, part.EffectCancel:
 		r.removeCountdown(stoppage.Key{Name: e.Name})
-	case part.EffectAnswer:
-		r.AnswerDeferredCall(w.Now(), e.To, e.Answer, r.local.Context.Outcome().Durable)
+	case part.EffectReply:
+		r.AnswerDeferredCall(w.Now(), e.To, e.Reply, r.local.Context.Outcome().Durable)
 	default:
 		return false
 	}
@@ -226,7 +226,7 @@ func (r *Entity) removeMemberOfEndedSession(w *shard.Worker, playerKey, session 
 func (r *Entity) notifyGameOfLeave(w *shard.Worker, m *member) {
 	r.Invoke(w, r.game, part.Handler{Kind: part.OnLeave}, func(c *part.Context) {
 		r.members.removed = append(r.members.removed, m) // so that the game can ask for the group
-		r.game.Room.Left(c, m.name)
+		r.game.Room.OnLeave(c, m.name)
 	})
 }
 
@@ -241,7 +241,7 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 	}
 
 	isNotified := !r.game.Caps.WatchesConnections ||
-		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.Connected(c, m.name, false) })
+		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.OnConnection(c, m.name, false) })
 	if r.members.byName[m.name] == m && isNotified {
 		m.isAway = true
 		r.putMemberSection(m)

@@ -98,6 +98,6 @@ func TestGuests_AreRefusedAtTheLobbyWhenAlarmsAreFull(t *testing.T) {
 
 type matchOpener struct{ club }
 
-func (*matchOpener) Call(c *part.Context, _ *part.Message) {
+func (*matchOpener) OnCall(c *part.Context, _ *part.Message) {
 	c.Deliver(part.Address{Topic: "match:1"}, "open", part.EmptyMap)
 }

@@ -97,7 +97,7 @@ func (r *Entity) runLateCalls(w *shard.Worker) {
 // replyToPoll tells a player's entity whether the sum of a round is final; the entity has suspended a call until it knows. The reply waits
 // in the outbox until the sum is persisted.
 func (r *Entity) replyToPoll(poll *envelope.Envelope, round string) {
-	reply := part.Answer{Set: true, Code: protocol.CodeOK}
+	reply := part.Reply{Set: true, Code: protocol.CodeOK}
 	if r.findRound(round) != nil {
 		reply = beingCounted
 	}

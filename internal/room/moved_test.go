@@ -29,7 +29,7 @@ func TestRoomCall_SurvivesCrash(t *testing.T) {
 				t.Fatalf("%s: calls = %+v, then %+v, want one retry with the same ref", story, asked, again)
 			}
 
-			next.Post(again[0].Reply(part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}))
+			next.Post(again[0].Reply(part.Reply{Code: protocol.CodeOK, Payload: part.EmptyMap}))
 			next.home(func(_ *shard.Worker, h *Entity) {
 				frames := h.stream.Frames()
 				if len(frames) != 1 || !bytes.HasSuffix(frames[0], []byte("ok")) {

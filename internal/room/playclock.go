@@ -517,7 +517,7 @@ func (r *Entity) announceStoppage(w *shard.Worker) {
 	}
 
 	news := part.Stoppage{IsOver: isAnnounced, Duration: now.Sub(cmp.Or(since, clock.announcedSince))}
-	r.Invoke(w, r.game, part.Handler{Kind: part.OnStoppage}, func(c *part.Context) { r.game.Room.Stoppage(c, news) })
+	r.Invoke(w, r.game, part.Handler{Kind: part.OnStoppage}, func(c *part.Context) { r.game.Room.OnStoppage(c, news) })
 	clock.announcedSince = since // also if the handler has failed: it would run again after each message
 	r.dirty |= dirtyClock
 }

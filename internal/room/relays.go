@@ -203,7 +203,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 		r.Outbox.Route(new(e.Reply(noMember)))
 		return
 	}
-	reply := e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})
+	reply := e.Reply(part.Reply{Set: true, Code: protocol.CodeOK})
 
 	// the player may have another socket by now
 	reply.Conn = request.Conn
@@ -253,7 +253,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	r.attachSocketToStream(m.name, replay, 0)
 	r.Outbox.Route(&reply)
 	if wasAway && r.game.Caps.WatchesConnections {
-		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.Connected(c, m.name, true) })
+		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.OnConnection(c, m.name, true) })
 	}
 }
 

@@ -53,7 +53,7 @@ func (rs *removals) announce(now time.Time, topic string, m *member, reason part
 
 // announceMove persists and sends whether a member is a spectator now. It replaces an unconfirmed move.
 func (rs *removals) announceMove(now time.Time, topic string, m *member) {
-	move := &membership.Removed{Topic: topic, Session: m.session, Move: now.UnixNano(), IsSpectator: m.group == part.SpectatorGroup}
+	move := &membership.Removed{Topic: topic, Session: m.session, Move: now.UnixNano(), IsSpectator: m.group == part.Spectators}
 	if previous := rs.unconfirmed()[m.name]; previous != nil {
 		move.Move = max(move.Move, previous.Move+1)
 	}

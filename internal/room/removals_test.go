@@ -46,7 +46,7 @@ func TestRemoval_RetriedUntilAcknowledged(t *testing.T) {
 func TestRemovals_NewestMoveSurvivesFailover(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
-		r.ok("ann", "set_bobs_group", text(part.SpectatorGroup))
+		r.ok("ann", "set_bobs_group", text(part.Spectators))
 		next := r.successor(r.Copy())
 		defer next.Close()
 
@@ -63,7 +63,7 @@ func TestRemovals_NewestMoveSurvivesFailover(t *testing.T) {
 		}
 
 		next.ok("ann", "set_bobs_group", text("red"))
-		next.ok("ann", "set_bobs_group", text(part.SpectatorGroup))
+		next.ok("ann", "set_bobs_group", text(part.Spectators))
 		next.Post(*envelope.Pack(key, &membership.RemovalSeen{Player: "bob", Removed: first}))
 		next.Drain()
 		if got := awaitRetry(); !got.IsSpectator {

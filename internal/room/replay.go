@@ -27,7 +27,7 @@ func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterO
 				continue
 			}
 			offset := afterOffset + uint64(i) + 1
-			payload := r.game.Room.Replay(c, offset, string(p.Event), part.Payload(p.Payload))
+			payload := r.game.Room.OnReplay(c, offset, string(p.Event), part.Payload(p.Payload))
 			if wire.CheckPayload(payload, len(r.topic)+len(p.Event)) != nil {
 				payload = p.Payload
 			}

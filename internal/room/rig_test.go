@@ -196,7 +196,7 @@ func kinds(list []sent) string {
 type club struct {
 	part.NoHooks
 	n    int64
-	owes part.ReplyTo
+	owes part.Caller
 }
 
 var clubTasks = map[string]*part.Task{
@@ -205,7 +205,7 @@ var clubTasks = map[string]*part.Task{
 	"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 }
 
-func (r *club) Call(c *part.Context, m *part.Message) {
+func (r *club) OnCall(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	me := m.From.Player
 	switch m.Event {
@@ -246,7 +246,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		addSender(c)
 		panic("boom")
 	case "tick":
-		c.AddEffect(part.Effect{Kind: part.EffectEvery, After: 50 * time.Millisecond})
+		c.AddEffect(part.Effect{Kind: part.EffectTickInterval, After: 50 * time.Millisecond})
 	case "save":
 		r.n++
 		c.Durable()
@@ -264,14 +264,14 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		c.Collect(part.FinalTally("r"))
 	case "ask":
 		for range f.Int("times") {
-			c.Call(part.Address{Player: "zoe", Topic: "bank:"}, "question", nil, "tag")
+			c.Ask(part.Address{Player: "zoe", Topic: "bank:"}, "question", nil, "tag")
 		}
 	case "go":
-		c.AddEffect(part.Effect{Kind: part.EffectGo, Event: f.Text("text"), Payload: m.Payload.Clone(), Name: "task"})
+		c.AddEffect(part.Effect{Kind: part.EffectStartTask, Event: f.Text("text"), Payload: m.Payload.Clone(), Name: "task"})
 	case "stop":
-		c.AddEffect(part.Effect{Kind: part.EffectStop, Name: "task"})
+		c.AddEffect(part.Effect{Kind: part.EffectStopTask, Name: "task"})
 	case "watch":
-		c.AddEffect(part.Effect{Kind: part.EffectMonitor, Ref: 1 + c.Rand.Uint64N(1<<32), Address: part.Address{Player: f.Text("text")}})
+		c.AddEffect(part.Effect{Kind: part.EffectWatch, Ref: 1 + c.Rand.Uint64N(1<<32), Address: part.Address{Player: f.Text("text")}})
 	case "expire":
 		r.n++
 		c.Changed()
@@ -284,7 +284,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		c.Changed()
 	case "pay":
 		if code := f.Text("text"); code != "" {
-			c.AddEffect(part.Effect{Kind: part.EffectAnswer, To: r.owes, Answer: part.Failed(protocol.Code(code), -1, "no")})
+			c.AddEffect(part.Effect{Kind: part.EffectReply, To: r.owes, Reply: part.Failed(protocol.Code(code), -1, "no")})
 		} else {
 			c.ReplyTo(r.owes, part.NewMap().Int("n", r.n))
 		}
@@ -311,7 +311,7 @@ func removeMember(c *part.Context, player string) {
 
 // tellOthers pushes an event about a player to the other members, outside the stream.
 func tellOthers(c *part.Context, event, player string) {
-	c.AddEffect(part.Effect{Kind: part.EffectAnnounce, Event: event, Payload: part.NewMap().Text("player", player).Payload(), Name: player})
+	c.AddEffect(part.Effect{Kind: part.EffectSend, Event: event, Payload: part.NewMap().Text("player", player).Payload(), Name: player})
 }
 
 func (r *club) state(c *part.Context) *part.Map {
@@ -320,35 +320,35 @@ func (r *club) state(c *part.Context) *part.Map {
 	return part.NewMap().Int("n", r.n).Raw("members", part.PayloadOf(names)).Int("offset", int64(c.StreamOffset()))
 }
 
-func (r *club) Left(c *part.Context, player string) {
+func (r *club) OnLeave(c *part.Context, player string) {
 	tellOthers(c, "left", player)
 }
 
-func (r *club) Connected(c *part.Context, player string, isConnected bool) {
+func (r *club) OnConnection(c *part.Context, player string, isConnected bool) {
 	event := map[bool]string{false: "dropped", true: "resumed"}[isConnected]
 	tellOthers(c, event, player)
 }
 
-func (r *club) Answered(c *part.Context, _ string, status protocol.Code, _ part.Payload) {
+func (r *club) OnReply(c *part.Context, _ string, status protocol.Code, _ part.Payload) {
 	r.n++
 	c.Changed()
 	c.PushToStream("answered", part.NewMap().Text("status", string(status)), part.ClassKept)
 }
 
-func (r *club) Timer(c *part.Context, _ string) {
+func (r *club) OnTimer(c *part.Context, _ string) {
 	if r.n < 2 {
 		panic("not yet")
 	}
 	c.PushToStream("rang", nil, part.ClassKept)
 }
 
-func (r *club) Down(c *part.Context, d part.Down) {
+func (r *club) OnDown(c *part.Context, d part.Down) {
 	c.AddEffect(part.Effect{Kind: part.EffectCast, Address: d.Of, Event: string(d.Reason), Payload: part.EmptyMap})
 }
 
 func (*club) Standing(*part.Context) part.Payload { return part.EmptyMap }
 
-func (r *club) Collected(c *part.Context, _ part.TallyRequest, t part.Tally, missing part.Uncounted) {
+func (r *club) OnTally(c *part.Context, _ part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	if t.Slots[0] == 13 && r.n == 0 {
 		panic("not now")
 	}
@@ -366,7 +366,7 @@ func (r *club) Restore(b []byte) error {
 	ref, _ := cur.Int()
 	key, _ := cur.Text()
 	session, ok := cur.Text()
-	r.owes = (part.ReplyTo{Ref: uint64(ref), Client: true, Key: string(key), Session: string(session)})
+	r.owes = (part.Caller{Ref: uint64(ref), Client: true, Key: string(key), Session: string(session)})
 	if !ok {
 		return errors.New("club: malformed state")
 	}

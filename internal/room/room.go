@@ -148,14 +148,14 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Leave:
 		envelope.Open(e, func(m *membership.Leave) {
 			r.removeMemberOfEndedSession(w, e.From, m.Session)
-			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
+			r.Outbox.Route(new(e.Reply(part.Reply{Set: true, Code: protocol.CodeOK})))
 		})
 	case envelope.RemovalSeen:
 		envelope.Open(e, r.removals.confirm)
 	case envelope.Dropped:
 		envelope.Open(e, func(m *membership.Dropped) {
 			r.handleSocketClosed(w, m)
-			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
+			r.Outbox.Route(new(e.Reply(part.Reply{Set: true, Code: protocol.CodeOK})))
 		})
 	case envelope.ClockReply:
 		envelope.Open(e, func(m *stoppage.ClockReply) { r.handleClockReply(w, m) })

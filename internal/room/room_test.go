@@ -418,7 +418,7 @@ func TestRoomCall_AlwaysGetsReply(t *testing.T) {
 		if n := r.position(); n != 4 {
 			t.Fatalf("%d calls failed at once, want 4", n)
 		}
-		time.Sleep(part.CallTimeout)
+		time.Sleep(part.AskTimeout)
 		if n := r.position(); n != 4100 {
 			t.Fatalf("completed calls = %d, want 4100", n)
 		}

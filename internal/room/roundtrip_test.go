@@ -86,7 +86,7 @@ func TestState_RoundTrip(t *testing.T) {
 					}
 				}
 
-				time.Sleep(2 * part.CallTimeout)
+				time.Sleep(2 * part.AskTimeout)
 				r.ok("zed", "say", text("last"))
 				if found := r.leaks(); len(found) > 0 {
 					t.Errorf("the copy differs from the owner: %q", found)

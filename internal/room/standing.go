@@ -78,7 +78,7 @@ func (s *standingPublisher) republish(w *shard.Worker) {
 // current asks the game for the state to publish. It must not run while the effects of another handler are being applied.
 func (s *standingPublisher) current(w *shard.Worker) (standing membership.Standing, ok bool) {
 	r := s.room
-	ok = r.RunReadOnly(w, r.game, part.OnStanding, func(c *part.Context) { standing = s.message(r.game.Room.Standing(c)) })
+	ok = r.RunReadOnly(w, r.game, part.Standing, func(c *part.Context) { standing = s.message(r.game.Room.Standing(c)) })
 	return standing, ok
 }
 
@@ -99,7 +99,7 @@ func (s *standingPublisher) sendToAllNodes(standing membership.Standing) {
 }
 
 // reply returns the reply to part.StandingEvent. If the room publishes no standing, the reply only identifies the room's incarnation.
-func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) part.Answer {
+func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) part.Reply {
 	standing, ok := s.message(nil), true
 	if s.isEnabled() {
 		standing, ok = s.current(w)
@@ -109,12 +109,12 @@ func (s *standingPublisher) reply(w *shard.Worker, request *envelope.Envelope) p
 	}
 	standing.OmitIfCached(request)
 	standing.IsDelivering = s.room.IsDeliveringTo(request.From)
-	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&standing)}
+	return part.Reply{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&standing)}
 }
 
 // attachToJoinReply adds the standing to the reply to a join: it wraps the standing and the reply's payload, the room's view, in a
 // membership.JoinReply. It returns the envelope flag that announces this format, or 0 if the game failed to compute the standing.
-func (s *standingPublisher) attachToJoinReply(w *shard.Worker, join *envelope.Envelope, answer *part.Answer) envelope.Flags {
+func (s *standingPublisher) attachToJoinReply(w *shard.Worker, join *envelope.Envelope, answer *part.Reply) envelope.Flags {
 	standing, ok := s.current(w)
 	if !ok {
 		return 0

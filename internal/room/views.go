@@ -60,7 +60,9 @@ func (r *Entity) markViewsDirtyIfChanged(now time.Time, out *part.Outcome) {
 func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
 	c := &r.local.Context
 	period := r.tickPeriod()
-	changesTicks := slices.ContainsFunc(out.Effects, func(e part.Effect) bool { return e.Kind == part.EffectEvery && e.After != period })
+	changesTicks := slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
+		return e.Kind == part.EffectTickInterval && e.After != period
+	})
 	return c.To.Client && !c.Wants && period > 0 && period <= maxInputDelay && !changesTicks
 }
 
@@ -87,13 +89,13 @@ func (r *Entity) scheduleFullView(m *member) {
 }
 
 // handleFullViewRequest handles the call of a client that has noticed a gap.
-func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Answer {
+func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Reply {
 	m := r.findMember(e.From, e.Session)
 	if m == nil {
 		return part.Failed(protocol.CodeForbidden, -1, "join first")
 	}
 	r.scheduleFullView(m)
-	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
+	return part.Reply{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 }
 
 // sendDueViews sends everything that is due. If the game fails to compute a view, the members keep the old one until the next change.

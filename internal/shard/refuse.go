@@ -12,7 +12,7 @@ import (
 )
 
 // refusalFor returns the reply to a call that the router could not deliver because of err.
-func refusalFor(err error) part.Answer {
+func refusalFor(err error) part.Reply {
 	switch {
 	case errors.Is(err, actor.ErrFull) || errors.Is(err, ErrBusy):
 		return part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too many messages are queued there")

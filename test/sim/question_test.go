@@ -27,20 +27,20 @@ type countedPart struct {
 	hooks map[string]int
 }
 
-func (p countedPart) StandingReceived(c *part.Context) {
+func (p countedPart) OnStanding(c *part.Context) {
 	p.hooks["standing"]++
-	p.Player.StandingReceived(c)
+	p.Player.OnStanding(c)
 }
 
-func (p countedPart) DerivePushes(c *part.Context, since *part.SharedValue) {
+func (p countedPart) DerivedPushes(c *part.Context, since *part.SharedValue) {
 	p.hooks["pushes"]++
 	sched.Work() // otherwise all verdicts would be ready in no time
-	p.Player.DerivePushes(c, since)
+	p.Player.DerivedPushes(c, since)
 }
 
-func (p countedPart) Query(c *part.Context, event string, arg *part.SharedValue, result *part.QueryResult) {
+func (p countedPart) OnQuery(c *part.Context, event string, arg *part.SharedValue, result *part.Accumulator) {
 	p.hooks[event]++
-	p.Player.Query(c, event, arg, result)
+	p.Player.OnQuery(c, event, arg, result)
 }
 
 // hostedShow has the rules of "gamed show start".

@@ -145,12 +145,12 @@ type backendRoom struct {
 // waitingCall is a call whose key has no outcome yet.
 type waitingCall struct {
 	key    string
-	caller part.ReplyTo
+	caller part.Caller
 	since  time.Time
 }
 
-// Call implements part.Room.
-func (b *backendRoom) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Room.
+func (b *backendRoom) OnCall(c *part.Context, m *part.Message) {
 	var r backendRequest
 	if m.Client || m.From != (part.Address{}) || json.Unmarshal(m.Payload, &r) != nil {
 		c.Fail(protocol.CodeNotFound, "no such topic")
@@ -193,9 +193,9 @@ func (r backendRequest) recordAndSend(c *part.Context) {
 	c.Durable()
 }
 
-// Delivered implements part.Room. Several idempotency keys may be pending for identical messages. Their outcomes arrive in order, so this
+// OnDelivered implements part.Room. Several idempotency keys may be pending for identical messages. Their outcomes arrive in order, so this
 // outcome belongs to the oldest of these keys.
-func (b *backendRoom) Delivered(c *part.Context, d *part.Delivery) {
+func (b *backendRoom) OnDelivered(c *part.Context, d *part.Delivery) {
 	done := idempotencyEntry{Digest: messageDigest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
 	c.Entries.Each(pendingKeysTable, func(e part.Entry) bool {
 		if open, _ := findIdempotencyEntry(c.Entries, e.Key); open.Digest != done.Digest {

@@ -23,12 +23,12 @@ func TestBackendAPI_PersistsIdempotencyKey(t *testing.T) {
 		return &c
 	}
 
-	new(backendRoom).Call(begin(), &part.Message{Payload: request})
+	new(backendRoom).OnCall(begin(), &part.Message{Payload: request})
 	if out := c.Outcome(); !out.Durable || !out.HasDelivered {
 		t.Errorf("outcome of Call = %+v, want Durable and HasDelivered", out)
 	}
 
-	new(backendRoom).Delivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
+	new(backendRoom).OnDelivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
 	if entry, _ := findIdempotencyEntry(&tables, r.Key); !c.Outcome().Durable || entry.Status != protocol.CodeOK {
 		t.Errorf("after Delivered: outcome = %+v, entry = %+v, want Durable and status ok", c.Outcome(), entry)
 	}

@@ -101,8 +101,8 @@ type revocationsRoom struct {
 	list revocationList
 }
 
-// Call implements part.Room.
-func (r *revocationsRoom) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Room.
+func (r *revocationsRoom) OnCall(c *part.Context, m *part.Message) {
 	var update revocationsUpdate
 	isFromNode := !m.Client && m.From == (part.Address{})
 	if !isFromNode || json.Unmarshal(m.Payload, &update) != nil || update.List == nil {

@@ -38,7 +38,7 @@ func TestRevocations_UpdateIsDurableAndPreservesNewer(t *testing.T) {
 	isTaken := func(m part.Message, follows, version int64) bool {
 		var c part.Context
 		m.Payload, _ = json.Marshal(revocationsUpdate{Follows: follows, List: &revocationList{Version: version}})
-		room.Call(&c, &m)
+		room.OnCall(&c, &m)
 		return c.Outcome().Durable
 	}
 

@@ -225,7 +225,7 @@ const callTimeout = queryTimeout * 3 / 4
 
 // callEntity calls an entity that this node owns, and waits for its reply. If that does not come, or asks for a retry, the error wraps
 // admin.ErrUnavailable.
-func (s *Service) callEntity(ctx context.Context, call envelope.Envelope) (part.Answer, error) {
+func (s *Service) callEntity(ctx context.Context, call envelope.Envelope) (part.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	replies, done := s.core.Call(call)
@@ -240,11 +240,11 @@ func (s *Service) callEntity(ctx context.Context, call envelope.Envelope) (part.
 		reason = reply.Text
 	case <-ctx.Done():
 	}
-	return part.Answer{}, wrapUnavailable(errors.Join(errors.New(reason), s.core.Partitions.StoreFailure()))
+	return part.Reply{}, wrapUnavailable(errors.Join(errors.New(reason), s.core.Partitions.StoreFailure()))
 }
 
 // requireOK turns any rejection of callEntity into a temporary error.
-func requireOK(reply part.Answer, err error) error {
+func requireOK(reply part.Reply, err error) error {
 	if err == nil && reply.Code != protocol.CodeOK {
 		return fmt.Errorf("%w: %s", admin.ErrUnavailable, reply.Text)
 	}

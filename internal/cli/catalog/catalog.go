@@ -19,7 +19,7 @@ func Of(games ...game.Game) []part.Game {
 // convertGame leaves a function nil that is nil in g, because nil tells the runtime that the game lacks this part.
 func convertGame(g game.Game) part.Game {
 	converted := part.Game{Name: g.Name, HasTopic: g.HasTopic, Page: g.Page, PagePolicy: g.PagePolicy, Guests: g.Guests, Needs: g.Needs}
-	converted.PlayerParts = part.Lifetime(g.PlayerParts)
+	converted.PlayerParts = part.PartLifetime(g.PlayerParts)
 	if g.HasTopic == nil && g.Room == nil { // otherwise a client would get a daily reward once for each id that it invents
 		converted.HasTopic = func(id string) bool { return id == "" }
 	}
@@ -31,7 +31,7 @@ func convertGame(g game.Game) part.Game {
 	}
 
 	for _, w := range g.TextCommands {
-		converted.Words = append(converted.Words, convertWord(w))
+		converted.TextCommands = append(converted.TextCommands, convertWord(w))
 	}
 	for _, push := range g.Pushes {
 		converted.Pushes = append(converted.Pushes, push)
@@ -39,10 +39,10 @@ func convertGame(g game.Game) part.Game {
 	return converted
 }
 
-func convertWord(w game.TextCommand) part.Word {
-	converted := part.Word{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
+func convertWord(w game.TextCommand) part.TextCommand {
+	converted := part.TextCommand{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
 	if w.Parse != nil {
-		converted.Parse = func(args string, mem part.Memory) (part.Payload, error) { return w.Parse(args, mem) }
+		converted.Parse = func(args string, mem part.TextHistory) (part.Payload, error) { return w.Parse(args, mem) }
 	}
 	return converted
 }

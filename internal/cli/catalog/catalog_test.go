@@ -18,7 +18,7 @@ func TestConvert_CoversEveryField(t *testing.T) {
 		Room: game.RoomOf[game.None](), TextCommands: []game.TextCommand{word}, Page: fstest.MapFS{}, Pushes: game.Pushes{game.Event[int]("e")}}
 	converted := Of(g)[0]
 
-	for _, twins := range [][2]any{{g, converted}, {word, converted.Words[0]}} {
+	for _, twins := range [][2]any{{g, converted}, {word, converted.TextCommands[0]}} {
 		from := reflect.ValueOf(twins[0])
 		to := reflect.ValueOf(twins[1])
 		if from.NumField() != to.NumField() {
@@ -35,7 +35,7 @@ func TestConvert_CoversEveryField(t *testing.T) {
 
 func TestConvert_PreservesNil(t *testing.T) {
 	g := Of(game.Game{TextCommands: []game.TextCommand{{}}})[0]
-	if g.Player != nil || g.Room != nil || g.Words[0].Parse != nil {
+	if g.Player != nil || g.Room != nil || g.TextCommands[0].Parse != nil {
 		t.Errorf("Of = %+v, want nil for Player, Room and Parse", g)
 	}
 }

@@ -93,16 +93,16 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 	e.do(func(c *state.Change, now time.Time) {
 		switch m.Kind {
 		case envelope.Deliver:
-			e.post.Receive(c, now, e.key, new(envelopetest.As[Batch](m)), e, func(in *Incoming) part.Answer {
+			e.post.Receive(c, now, e.key, new(envelopetest.As[Batch](m)), e, func(in *Incoming) part.Reply {
 				if !w.calm && w.r.IntN(10) == 0 {
-					return part.Answer{Set: true, Code: protocol.CodeBusy}
+					return part.Reply{Set: true, Code: protocol.CodeBusy}
 				}
 				way := envelope.PlayerPrefix + in.From.Player + "→" + e.key
 				w.executed[way] = append(w.executed[way], string(in.Payload))
 				if len(in.Payload)%3 == 0 {
-					return part.Answer{Set: true, Code: protocol.CodeInvalid, Text: "no"}
+					return part.Reply{Set: true, Code: protocol.CodeInvalid, Text: "no"}
 				}
-				return part.Answer{Set: true, Code: protocol.CodeOK}
+				return part.Reply{Set: true, Code: protocol.CodeOK}
 			})
 		case envelope.Delivered:
 			e.post.HandleOutcomes(c, now, e.key, new(envelopetest.As[Outcomes](m)), e, func(d *Sent) Disposition {

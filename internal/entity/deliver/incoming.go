@@ -49,7 +49,7 @@ type Incoming struct {
 
 // Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns
 // CodeUnknown or a retryable code other than CodeInternal, it must have changed nothing: the sender retries the message.
-func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
+func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Batch, out Outbox, execute func(m *Incoming) part.Reply) {
 	h := p.histories[b.Sender]
 	if len(b.Messages) == 0 { // without messages: the sender has all outcomes
 		if h != nil {
@@ -119,7 +119,7 @@ var recalled = part.Failed(protocol.CodeNotFound, -1, "an operator dropped the m
 
 func (b *Batch) toIncoming(m *message) *Incoming {
 	in := &Incoming{Topic: m.Topic, ID: m.ID, Terms: m.Terms, IsFromClosing: b.IsClosing}
-	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, Once: true}
+	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, IsDeliver: true}
 	in.IsFromGuests = m.IsOfGuests
 	if name, ok := envelope.PlayerOf(b.Sender); ok {
 		in.From.Player = name

@@ -81,11 +81,11 @@ func (s *Set) Len() int {
 	return len(s.watches)
 }
 
-// Watch begins to watch what e names. e is an EffectMonitor or EffectMonitorWorker. scope is the topic of the player part that asked for
+// Watch begins to watch what e names. e is an EffectWatch or EffectWatchWorker. scope is the topic of the player part that asked for
 // it; a room's is empty.
 func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effect) {
 	w := &watch{ref: e.Ref, storedWatch: storedWatch{Scope: scope, Player: e.Address.Player, Topic: e.Address.Topic, Worker: e.Worker,
-		OnWorker: e.Kind == part.EffectMonitorWorker}}
+		OnWorker: e.Kind == part.EffectWatchWorker}}
 	if e.Name != "" || w.OnWorker {
 		w.Node.Name = e.Name
 		if i := slices.IndexFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == e.Name }); i >= 0 && w.Worker >= 0 {
@@ -254,7 +254,7 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 	for i, w := range s.watches {
 		if w.Reason != "" && !w.timer.Deadline().After(now) {
 			s.removeWatch(c, i)
-			return w.Scope, part.Down{Ref: w.ref, Of: w.targetAddress(), Node: w.Node.Name, Worker: w.Worker, Reason: w.Reason}, true
+			return w.Scope, part.Down{Monitor: w.ref, Of: w.targetAddress(), Node: w.Node.Name, Worker: w.Worker, Reason: w.Reason}, true
 		}
 	}
 	return "", d, false
@@ -262,7 +262,7 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 
 // Requeue restores a watch whose part could not be notified. TakeDue returns it again at the time at.
 func (s *Set) Requeue(c *state.Change, scope string, d part.Down, at time.Time) {
-	w := &watch{ref: d.Ref, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
+	w := &watch{ref: d.Monitor, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
 		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}}
 	w.timer.Set(at)
 	s.watches = append(s.watches, w)

@@ -22,7 +22,7 @@ func sections(refs ...uint64) state.Sections {
 	var s Set
 	var c state.Change
 	for _, ref := range refs {
-		s.Watch(&c, shard.Empty(), "x:", &part.Effect{Kind: part.EffectMonitor, Ref: ref, Address: part.Address{Player: "bob"}})
+		s.Watch(&c, shard.Empty(), "x:", &part.Effect{Kind: part.EffectWatch, Ref: ref, Address: part.Address{Player: "bob"}})
 	}
 	return c.Sections()
 }
@@ -90,7 +90,7 @@ func TestMonitor_Worker(t *testing.T) {
 	var s Set
 	var c state.Change
 	var out outbox
-	s.Watch(&c, table, "x:", &part.Effect{Kind: part.EffectMonitorWorker, Ref: 1, Name: "n1", Worker: 2})
+	s.Watch(&c, table, "x:", &part.Effect{Kind: part.EffectWatchWorker, Ref: 1, Name: "n1", Worker: 2})
 
 	asked := func(s *Set, life uint64) {
 		t.Helper()
@@ -109,7 +109,7 @@ func TestMonitor_Worker(t *testing.T) {
 	asked(next, 4)
 	next.HandleDown(&c, now, only{table}, &Down{Ref: 1, Life: 4, Reason: part.DownCrashed})
 
-	want := part.Down{Ref: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
+	want := part.Down{Monitor: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
 	scope, d, ok := next.TakeDue(&c, now)
 	if !ok || d != want {
 		t.Fatalf("TakeDue = %+v, want %+v", d, want)
@@ -125,7 +125,7 @@ func TestMonitor_Worker(t *testing.T) {
 	if stop := out[len(out)-1]; !envelopetest.As[WatchWorker](stop).Watch.IsOver || stop.Node != node {
 		t.Errorf("Unwatch sent %+v, want IsOver to node %v", stop, node)
 	}
-	if _, d, _ = last.TakeDue(&c, now); d.Ref != 0 {
+	if _, d, _ = last.TakeDue(&c, now); d.Monitor != 0 {
 		t.Errorf("second TakeDue = %+v, want nothing", d)
 	}
 }

@@ -31,7 +31,7 @@ var Unanswered = part.Failed(protocol.CodeAborted, -1, "the game deferred the ca
 
 // Finalize returns the outcome for the reply to a deferred call. It replaces a retryable code with CodeAborted, because a retryable code
 // would promise that nothing was done.
-func Finalize(a part.Answer) part.Answer {
+func Finalize(a part.Reply) part.Reply {
 	if a.Code.Class() == protocol.ClassRetry {
 		return part.Failed(protocol.CodeAborted, -1, a.Text)
 	}

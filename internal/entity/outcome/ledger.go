@@ -53,7 +53,7 @@ type Note struct {
 	Fingerprint uint64 // a hash of the call, to tell a retry from a different call; 0: not known
 	Phase       Phase
 	IsDurable   bool
-	Answer      part.Answer
+	Answer      part.Reply
 	Attempt     uint64 // Running: the caller's last attempt, which gets the reply
 
 	deferral Deferral

@@ -16,7 +16,7 @@ import (
 var (
 	start = time.Unix(1000, 0)
 	done  = Note{Name: Name{"session", 7}, Fingerprint: 2, IsDurable: true,
-		Answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap, Retry: -1}}
+		Answer: part.Reply{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap, Retry: -1}}
 )
 
 func TestFormats(t *testing.T) {
@@ -44,7 +44,7 @@ func TestLedger_BoundsEntriesAndBytes(t *testing.T) {
 	for size, want := range map[int]int{0: MaxNotes, 128 << 10: maxBytes / (128 << 10)} {
 		var l Ledger
 		var c state.Change
-		note := Note{Answer: part.Answer{Code: protocol.CodeOK, Payload: make([]byte, size)}}
+		note := Note{Answer: part.Reply{Code: protocol.CodeOK, Payload: make([]byte, size)}}
 		for i := 0; i <= want && !l.IsFullFor("player/new"); i++ {
 			c.Reset()
 			l.Add(&c, start, fmt.Sprint("player/p", i), note)

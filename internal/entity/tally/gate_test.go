@@ -127,7 +127,7 @@ func TestRound_CollectedOnce(t *testing.T) {
 			if m.node == nil || m.gave || !m.node.set.Add(start, m.place, "t", "win", 0, 1) {
 				return false
 			}
-			m.node.set.Score(start, m.place, "t", "win", *given(m).Score)
+			m.node.set.SetScore(start, m.place, "t", "win", *given(m).Score)
 			m.gave = true
 			return true
 		}

@@ -98,8 +98,8 @@ func (s *Set) Add(now time.Time, from Origin, topic, name string, slot int, n in
 	return true
 }
 
-// Score replaces a player's score in the named round. It returns false if the Gate has closed the round for the player's partition.
-func (s *Set) Score(now time.Time, from Origin, topic, name string, score part.Scored) bool {
+// SetScore replaces a player's score in the named round. It returns false if the Gate has closed the round for the player's partition.
+func (s *Set) SetScore(now time.Time, from Origin, topic, name string, score part.Scored) bool {
 	if !s.gate.Accepts(topic, name, from) {
 		return false
 	}

@@ -110,7 +110,7 @@ func TestRanking_IsExact(t *testing.T) {
 		scores := []int32{}
 		for i := range 40_000 {
 			scores = append(scores, int32(i*7919%different))
-			sets[i%11%3].Score(start, here, "t", "1", part.Scored{Player: strconv.Itoa(i), Score: scores[i]})
+			sets[i%11%3].SetScore(start, here, "t", "1", part.Scored{Player: strconv.Itoa(i), Score: scores[i]})
 		}
 
 		var all part.Tally
@@ -195,7 +195,7 @@ func TestSum_IsExact(t *testing.T) {
 					ok := s.Add(now, here, "t", a.round, a.slot, a.n)
 					if rapid.Bool().Draw(t, "scores") {
 						a.score = &part.Scored{Player: name, Score: rapid.Int32Range(NoScore, 3).Draw(t, "score")}
-						ok = s.Score(now, here, "t", a.round, *a.score)
+						ok = s.SetScore(now, here, "t", a.round, *a.score)
 					}
 					if ok == closed[p.node][a.round] {
 						t.Fatalf("round %s with closed = %v: accepted = %v, want the opposite", a.round, closed[p.node][a.round], ok)

@@ -1,6 +1,6 @@
 // Package tasks runs the slow work of games, such as an HTTP request, outside the workers, so that no player waits for it.
 //
-//	room:  the handler calls Context.Go. When the store has the room's state, its node gives the task to Pool.Start
+//	room:  the handler calls game.Task.Start. When the store has the room's state, its node gives the task to Pool.Start
 //	pool:  the task waits for a free slot and for its own rate limit, then runs. If it fails, it is retried; see Task.MaxAttempts
 //	room:  the result comes back as the answer to a call
 //
@@ -347,7 +347,7 @@ func (p *Pool) tryAdjustAbandonedTaskCount(q *queue, delta int) (isWithinLimit b
 	return true
 }
 
-func (p *Pool) recordTry(j *job, a part.Answer) {
+func (p *Pool) recordTry(j *job, a part.Reply) {
 	took := j.stopwatch.Stop(j.queue.handler, a.Code)
 	subject := handlers.Subject{Room: j.Topic}
 	if player, ok := envelope.PlayerOf(j.Key); ok {
@@ -357,7 +357,7 @@ func (p *Pool) recordTry(j *job, a part.Answer) {
 }
 
 // retryOrCompleteJob finishes an attempt. It retries the job or sends its result, unless nobody wants that any more.
-func (p *Pool) retryOrCompleteJob(j *job, a part.Answer, mayRetry bool) {
+func (p *Pool) retryOrCompleteJob(j *job, a part.Reply, mayRetry bool) {
 	p.recordTry(j, a)
 	p.mu.Lock()
 	q := j.queue
@@ -390,7 +390,7 @@ var (
 // Try calls the game's function once. It returns the function's error, after which the task may be retried. After a panic it calls
 // reportDeadLetter instead. The reply includes the error's text only for a part.TaskRefusal, because other errors often contain a URL with
 // a secret key.
-func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter func(cause, stack string)) (a part.Answer, _ error) {
+func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter func(cause, stack string)) (a part.Reply, _ error) {
 	defer func() {
 		if !a.Set {
 			a = taskFailed
@@ -401,7 +401,7 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter f
 	out, err := t.Run(ctx, arg)
 	switch {
 	case err == nil:
-		return part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, nil
+		return part.Reply{Set: true, Code: protocol.CodeOK, Payload: out}, nil
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return taskTimedOut, err
 	}
@@ -412,7 +412,7 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, reportDeadLetter f
 }
 
 // sendResult delivers the result to the entity. If all attempts fail, the deadline of the entity's call ends the wait.
-func (p *Pool) sendResult(m *Start, a part.Answer, maxSendTries int) {
+func (p *Pool) sendResult(m *Start, a part.Reply, maxSendTries int) {
 	for p.opt.Answer(new(envelope.NewReply(m.Key, m.Ref, a))) != nil {
 		maxSendTries--
 		if maxSendTries <= 0 || p.stats().isClosed {

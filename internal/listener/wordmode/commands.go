@@ -19,9 +19,9 @@ const MaxLoginMistakes = 5
 
 // Options configure word mode for all connections of a listener.
 type Options struct {
-	Words                       []part.Word  // the games' commands
-	AcceptsNames, AcceptsTokens bool         // what hello may be followed by
-	Log                         *slog.Logger // for a panic in a game's command
+	Words                       []part.TextCommand // the games' commands
+	AcceptsNames, AcceptsTokens bool               // what hello may be followed by
+	Log                         *slog.Logger       // for a panic in a game's command
 }
 
 // Commands holds the built-in commands and those of the games. It never changes.
@@ -191,7 +191,7 @@ func (w *Session) runCallCommand(args string) Step {
 
 // runGameCommand executes a command of a game. Its call goes to the topic that the client joined last, unless the command has a topic of
 // its own.
-func (w *Session) runGameCommand(args string, word part.Word) Step {
+func (w *Session) runGameCommand(args string, word part.TextCommand) Step {
 	w.mu.Lock()
 	topic := cmp.Or(word.Topic, w.topic)
 	w.mu.Unlock()
@@ -208,7 +208,7 @@ func (w *Session) runGameCommand(args string, word part.Word) Step {
 }
 
 // parseGameCommand runs the game's own code. If that panics, only this command fails.
-func (w *Session) parseGameCommand(word part.Word, args, topic string) (p part.Payload, err error) {
+func (w *Session) parseGameCommand(word part.TextCommand, args, topic string) (p part.Payload, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			w.commands.opt.Log.Error("a word's Parse panicked", "word", word.Name, "panic", r, "stack", string(debug.Stack()))

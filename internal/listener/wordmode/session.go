@@ -182,16 +182,16 @@ func (w *Session) evictCachedPayload(index int) {
 	w.cache = slices.Delete(w.cache, index, index+1)
 }
 
-// topicPayloadCache implements part.Memory for the commands of one topic.
+// topicPayloadCache implements part.TextHistory for the commands of one topic.
 type topicPayloadCache struct {
 	session *Session
 	topic   string
 }
 
-// Pushed implements part.Memory.
+// Pushed implements part.TextHistory.
 func (m topicPayloadCache) Pushed(event string) part.Payload { return m.lastPayload(true, event) }
 
-// Replied implements part.Memory.
+// Replied implements part.TextHistory.
 func (m topicPayloadCache) Replied(event string) part.Payload { return m.lastPayload(false, event) }
 
 func (m topicPayloadCache) lastPayload(isPush bool, event string) part.Payload {

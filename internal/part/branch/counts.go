@@ -141,8 +141,8 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 	return true
 }
 
-// Collected implements part.Room.
-func (r *Room) Collected(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
+// OnTally implements part.Room.
+func (r *Room) OnTally(c *part.Context, request part.TallyRequest, t part.Tally, missing part.Uncounted) {
 	eachPendingSum(c, func(n *pendingSum) {
 		if r.location.isBranch() && n.Request.tallyRequest() == request { // leads and heads have no members, so their own sums are ignored
 			r.handleOwnSum(c, n, t, missing)
@@ -315,7 +315,7 @@ func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	if p := r.Followers[name]; p.Origin != 0 {
 		return !describeIsland(name, p).IsConnected(c.At)
 	}
-	owner, _ := c.Cluster.Where(part.Address{Topic: name})
+	owner, _ := c.Cluster.Locate(part.Address{Topic: name})
 	return owner == ""
 }
 
@@ -372,7 +372,7 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
 		logEnd := r.EntryLog.endPosition()
-		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.tallyRequest(), n.Tally, n.Missing) })
+		r.runGameHandler(c, func() { r.inner.OnTally(c, n.Request.tallyRequest(), n.Tally, n.Missing) })
 		if !n.Request.IsPeek && logEnd == r.EntryLog.endPosition() { // any entry tells the followers that the round is over
 			r.appendLogEntry(c, logEntry{})
 		}

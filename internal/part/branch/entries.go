@@ -32,10 +32,10 @@ func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect) (isForFollowers bool) {
 	var s step
 	switch cluster, _ := c.Cluster.Island(); {
-	case e.Kind == part.EffectBroadcast || e.Kind == part.EffectAnnounce:
+	case e.Kind == part.EffectBroadcast || e.Kind == part.EffectSend:
 		mustFitInFrame(r.location, e)
 		s.Push = &push{Event: e.Event, Payload: e.Payload}
-		if e.Kind == part.EffectAnnounce {
+		if e.Kind == part.EffectSend {
 			s.Push.Options = &pushOptions{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
 		} else {
 			s.Push.Class = e.Class
@@ -197,7 +197,7 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	hadSteps := len(entry.Steps) > 0
 	entry.Steps = slices.DeleteFunc(entry.Steps, func(s step) bool {
 		if call := s.Call; call != nil && call.Island == cluster {
-			c.Call(call.To, call.Event, part.Payload(call.Payload), islandCallTag+" "+strconv.FormatInt(call.ID, 10))
+			c.Ask(call.To, call.Event, part.Payload(call.Payload), islandCallTag+" "+strconv.FormatInt(call.ID, 10))
 		}
 		if s.Shorten != nil {
 			r.shortenRound(c, s.Shorten)
@@ -231,10 +231,10 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 		switch {
 		case s.Push != nil && s.Push.Options != nil:
 			to := s.Push.Options
-			c.Outcome().Effects = append(c.Outcome().Effects, part.Effect{Kind: part.EffectAnnounce, Event: s.Push.Event, Payload: s.Push.Payload,
+			c.Outcome().Effects = append(c.Outcome().Effects, part.Effect{Kind: part.EffectSend, Event: s.Push.Event, Payload: s.Push.Payload,
 				Address: part.Address{Player: to.Player}, Group: to.Group, Name: to.Except, Class: to.Class, Key: to.Key})
 		case s.Push != nil: // the push may be late, so the game updates it as for a reconnecting member
-			c.PushToStream(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload), s.Push.Class)
+			c.PushToStream(s.Push.Event, r.OnReplay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload), s.Push.Class)
 		case s.IsStanding: // only this branch knows when its round opened, on its players' clock
 			c.PublishStanding(r.Standing(c), s.IsQuiet)
 		case s.Shorten != nil:
@@ -263,7 +263,7 @@ func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int)
 
 func affectsWholeRoom(e part.Effect) bool {
 	isMembers := slices.Contains([]part.EffectKind{part.EffectJoined, part.EffectLeft, part.EffectGroup, part.EffectSeat}, e.Kind)
-	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
+	return !isMembers && (e.Kind != part.EffectSend || e.Address.Player == "")
 }
 
 // islandCallTimeout is the timeout of a request to another cluster. The bridge that relays it may be gone for good.

@@ -31,7 +31,7 @@ type logEntry struct {
 type step struct {
 	Push       *push        `msgpack:",omitempty"`
 	IsStanding bool         `msgpack:",omitempty"` // each branch computes and publishes its own crowd.Standing
-	Share      []byte       `msgpack:",omitempty"` // the value of part.Context.Mirror
+	Share      []byte       `msgpack:",omitempty"` // the value of crowd.Mirror
 	Count      *sumRequest  `msgpack:",omitempty"`
 	Call       *islandCall  `msgpack:"question,omitempty"`
 	Shorten    *roundLength `msgpack:",omitempty"`

@@ -28,15 +28,15 @@ type Player struct {
 	location Location
 }
 
-// Call implements part.Player.
-func (p *Player) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Player.
+func (p *Player) OnCall(c *part.Context, m *part.Message) {
 	own := p.location.branchOfPlayer(c.Me.Player)
 	isForLead := m.Client && !p.location.isBranch() && m.Event != part.JoinEvent
 	switch {
 	case m.Client && m.Event == branchQueryEvent:
 		c.Reply(part.NewMap().Text("topic", p.location.branchTopic(own)))
 	case own == p.location.Branch:
-		p.inner.Call(c, m)
+		p.inner.OnCall(c, m)
 	case isForLead && !strings.HasPrefix(m.Event, "."):
 		c.Forward()
 	default:
@@ -54,49 +54,49 @@ func (p *Player) Restore(b []byte) error { return p.inner.Restore(b) }
 // Upgrade implements part.Player.
 func (p *Player) Upgrade(c *part.Context) { p.inner.Upgrade(c) }
 
-// Answered implements part.Player.
-func (p *Player) Answered(c *part.Context, tag string, status protocol.Code, reply part.Payload) {
-	p.inner.Answered(c, tag, status, reply)
+// OnReply implements part.Player.
+func (p *Player) OnReply(c *part.Context, tag string, status protocol.Code, reply part.Payload) {
+	p.inner.OnReply(c, tag, status, reply)
 }
 
-// Delivered implements part.Player.
-func (p *Player) Delivered(c *part.Context, d *part.Delivery) { p.inner.Delivered(c, d) }
+// OnDelivered implements part.Player.
+func (p *Player) OnDelivered(c *part.Context, d *part.Delivery) { p.inner.OnDelivered(c, d) }
 
-// Timer implements part.Player.
-func (p *Player) Timer(c *part.Context, name string) { p.inner.Timer(c, name) }
+// OnTimer implements part.Player.
+func (p *Player) OnTimer(c *part.Context, name string) { p.inner.OnTimer(c, name) }
 
-// Down implements part.Player.
-func (p *Player) Down(c *part.Context, d part.Down) { p.inner.Down(c, d) }
+// OnDown implements part.Player.
+func (p *Player) OnDown(c *part.Context, d part.Down) { p.inner.OnDown(c, d) }
 
-// Left implements part.Player.
-func (p *Player) Left(c *part.Context, player string) { p.inner.Left(c, player) }
+// OnLeave implements part.Player.
+func (p *Player) OnLeave(c *part.Context, player string) { p.inner.OnLeave(c, player) }
 
-// Expiring implements part.Player.
-func (p *Player) Expiring(c *part.Context) { p.inner.Expiring(c) }
+// OnClose implements part.Player.
+func (p *Player) OnClose(c *part.Context) { p.inner.OnClose(c) }
 
 // AppendSync implements part.Player.
 func (p *Player) AppendSync(dst []byte, c *part.Context, player string) ([]byte, part.Scope) {
 	return p.inner.AppendSync(dst, c, player)
 }
 
-// Session implements part.Player.
-func (p *Player) Session(c *part.Context, isOnline bool) { p.inner.Session(c, isOnline) }
+// OnSession implements part.Player.
+func (p *Player) OnSession(c *part.Context, isOnline bool) { p.inner.OnSession(c, isOnline) }
 
-// Joined implements part.Player.
-func (p *Player) Joined(c *part.Context, view part.Payload) { p.inner.Joined(c, view) }
+// OnView implements part.Player.
+func (p *Player) OnView(c *part.Context, view part.Payload) { p.inner.OnView(c, view) }
 
-// StandingReceived implements part.Player.
-func (p *Player) StandingReceived(c *part.Context) { p.inner.StandingReceived(c) }
+// OnStanding implements part.Player.
+func (p *Player) OnStanding(c *part.Context) { p.inner.OnStanding(c) }
 
-// DerivePushes implements part.Player.
-func (p *Player) DerivePushes(c *part.Context, since *part.SharedValue) {
-	p.inner.DerivePushes(c, since)
+// DerivedPushes implements part.Player.
+func (p *Player) DerivedPushes(c *part.Context, since *part.SharedValue) {
+	p.inner.DerivedPushes(c, since)
 }
 
-// Query implements part.Player.
-func (p *Player) Query(c *part.Context, event string, arg *part.SharedValue, result *part.QueryResult) {
-	p.inner.Query(c, event, arg, result)
+// OnQuery implements part.Player.
+func (p *Player) OnQuery(c *part.Context, event string, arg *part.SharedValue, result *part.Accumulator) {
+	p.inner.OnQuery(c, event, arg, result)
 }
 
-// IsInPlay implements part.Player.
-func (p *Player) IsInPlay() bool { return p.inner.IsInPlay() }
+// InPlay implements part.Player.
+func (p *Player) InPlay() bool { return p.inner.InPlay() }

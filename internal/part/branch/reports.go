@@ -66,8 +66,8 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) error {
 	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
-		c.Message = &part.Message{Event: forwarded.Event, Payload: forwarded.Payload, From: forwarded.From, Once: true}
-		r.runGameHandler(c, func() { r.inner.Call(c, c.Message) })
+		c.Message = &part.Message{Event: forwarded.Event, Payload: forwarded.Payload, From: forwarded.From, IsDeliver: true}
+		r.runGameHandler(c, func() { r.inner.OnCall(c, c.Message) })
 	}
 	return err
 }
@@ -92,7 +92,7 @@ func (r *Room) passIslandReplyToGame(c *part.Context, m *part.Message) error {
 	a, err := decode[islandReply](m.Payload)
 	if call := r.PendingCalls[a.ID]; call.Answer != nil {
 		c.Message = nil // the handler of a reply has no Message
-		r.runGameHandler(c, func() { r.inner.Answered(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
+		r.runGameHandler(c, func() { r.inner.OnReply(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
 		c.Message = m
 		c.Outcome().IsUnknown = false
 	}

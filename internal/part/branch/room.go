@@ -155,8 +155,8 @@ func (r *Room) isLeadOfRoomTree() bool { return !r.location.isBranch() && r.Orig
 
 func (r *Room) isHead() bool { return r.Origin != 0 }
 
-// Call implements part.Room.
-func (r *Room) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Room.
+func (r *Room) OnCall(c *part.Context, m *part.Message) {
 	var err error
 	switch fromRoom := m.From.Player == ""; {
 	case r.innerCaps.OpenedByLobby: // this wrapper's own state would make the room look opened
@@ -170,14 +170,14 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 		return
 	case r.isClosing() && m.Event != answerEvent:
 		err = codedError{code: protocol.CodeBusy, text: "the room is closing"}
-	case m.Once && !r.isLeadOfRoomTree():
+	case m.IsDeliver && !r.isLeadOfRoomTree():
 		err = r.forwardToLead(c, &forwardedMessage{From: m.From, Event: m.Event, Payload: m.Payload, IsDurable: c.Outcome().Durable})
-	case m.Once && m.Event == forwardEvent && fromRoom:
+	case m.IsDeliver && m.Event == forwardEvent && fromRoom:
 		err = r.passForwardedMessageToGame(c, m)
-	case m.Once && m.Event == answerEvent && fromRoom:
+	case m.IsDeliver && m.Event == answerEvent && fromRoom:
 		err = r.passIslandReplyToGame(c, m)
 	default:
-		r.runGameHandler(c, func() { r.inner.Call(c, m) })
+		r.runGameHandler(c, func() { r.inner.OnCall(c, m) })
 		if c.Outcome().Undone(m) {
 			return
 		}
@@ -203,7 +203,7 @@ func refuseMessage(c *part.Context, err error) {
 	if !hasCode {
 		why = codedError{protocol.CodeInvalid, err.Error()}
 	}
-	c.Outcome().Answer = part.Failed(why.code, -1, why.text)
+	c.Outcome().Reply = part.Failed(why.code, -1, why.text)
 	c.Outcome().Undo = true
 }
 
@@ -279,8 +279,8 @@ func (r *Room) runGameHandlerAndFlush(c *part.Context, handle func()) {
 	r.flushToPeers(c)
 }
 
-// Timer implements part.Room.
-func (r *Room) Timer(c *part.Context, name string) {
+// OnTimer implements part.Room.
+func (r *Room) OnTimer(c *part.Context, name string) {
 	switch name {
 	case beatTimer:
 		r.runPeriodicUpkeep(c)
@@ -296,7 +296,7 @@ func (r *Room) Timer(c *part.Context, name string) {
 	case trimTimer:
 	default:
 		if !r.isClosing() {
-			r.runGameHandler(c, func() { r.inner.Timer(c, name) })
+			r.runGameHandler(c, func() { r.inner.OnTimer(c, name) })
 		}
 	}
 	r.flushToPeers(c)
@@ -392,46 +392,46 @@ func (p *peer) liveMemberCount(now time.Time) int {
 	return p.Members
 }
 
-// Tick implements part.Room.
-func (r *Room) Tick(c *part.Context) {
+// OnTick implements part.Room.
+func (r *Room) OnTick(c *part.Context) {
 	if !r.isClosing() {
-		r.runGameHandlerAndFlush(c, func() { r.inner.Tick(c) })
+		r.runGameHandlerAndFlush(c, func() { r.inner.OnTick(c) })
 	}
 }
 
-// Delivered implements part.Room.
-func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
+// OnDelivered implements part.Room.
+func (r *Room) OnDelivered(c *part.Context, d *part.Delivery) {
 	if d.Event == closedEvent { // awaited only so that a late closedEvent cannot close a branch of this topic's next room
 		return
 	}
 	if d.Event != answerEvent {
-		r.runGameHandlerAndFlush(c, func() { r.inner.Delivered(c, d) })
+		r.runGameHandlerAndFlush(c, func() { r.inner.OnDelivered(c, d) })
 	} else if a, err := decode[islandReply](d.Payload); err == nil { // the call ends, also if the game's handler has failed
 		delete(r.PendingCalls, a.ID)
 		c.Changed()
 	}
 }
 
-// Down implements part.Room.
-func (r *Room) Down(c *part.Context, d part.Down) {
-	r.runGameHandlerAndFlush(c, func() { r.inner.Down(c, d) })
+// OnDown implements part.Room.
+func (r *Room) OnDown(c *part.Context, d part.Down) {
+	r.runGameHandlerAndFlush(c, func() { r.inner.OnDown(c, d) })
 }
 
-// Left implements part.Room.
-func (r *Room) Left(c *part.Context, player string) {
-	r.runGameHandlerAndFlush(c, func() { r.inner.Left(c, player) })
+// OnLeave implements part.Room.
+func (r *Room) OnLeave(c *part.Context, player string) {
+	r.runGameHandlerAndFlush(c, func() { r.inner.OnLeave(c, player) })
 }
 
-// Connected implements part.Room.
-func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
-	r.runGameHandlerAndFlush(c, func() { r.inner.Connected(c, player, isConnected) })
+// OnConnection implements part.Room.
+func (r *Room) OnConnection(c *part.Context, player string, isConnected bool) {
+	r.runGameHandlerAndFlush(c, func() { r.inner.OnConnection(c, player, isConnected) })
 }
 
-// Expiring implements part.Room. Only the lead runs the game's OnClose, which may pay out what the room owes. Its followers close with it.
+// OnClose implements part.Room. Only the lead runs the game's OnClose, which may pay out what the room owes. Its followers close with it.
 // Otherwise the next room of this topic would inherit their members and rounds.
-func (r *Room) Expiring(c *part.Context) {
+func (r *Room) OnClose(c *part.Context) {
 	if r.isLeadOfRoomTree() {
-		r.runGameHandler(c, func() { r.inner.Expiring(c) })
+		r.runGameHandler(c, func() { r.inner.OnClose(c) })
 	}
 	hasGameEnded := r.isClosing() || r.isLeadOfRoomTree() && len(r.Game) > 0 // a head that merely expired cannot know
 	if !hasGameEnded {
@@ -479,9 +479,9 @@ func (r *Room) AppendSync(dst []byte, c *part.Context, player string) (b []byte,
 	return b, scope
 }
 
-// Replay implements part.Room.
-func (r *Room) Replay(c *part.Context, offset uint64, event string, old part.Payload) (now part.Payload) {
-	r.runReadOnlyHook(c, func() { now = r.inner.Replay(c, offset, event, old) })
+// OnReplay implements part.Room.
+func (r *Room) OnReplay(c *part.Context, offset uint64, event string, old part.Payload) (now part.Payload) {
+	r.runReadOnlyHook(c, func() { now = r.inner.OnReplay(c, offset, event, old) })
 	return now
 }
 

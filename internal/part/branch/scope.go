@@ -77,7 +77,7 @@ func (a *Audience) Each(f func(player string) bool) {
 // checkSends fails a follower's handler that sends a push to a player of another branch.
 func (s *scope) checkSends(effects []part.Effect) {
 	for i := range effects {
-		if e := &effects[i]; e.Kind == part.EffectAnnounce {
+		if e := &effects[i]; e.Kind == part.EffectSend {
 			s.requireBranchOf(e.Address.Player)
 		}
 	}

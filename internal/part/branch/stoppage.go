@@ -14,11 +14,11 @@ import (
 // lost before it can report that its clock runs again.
 const reportTTL = 3 * beatInterval
 
-// Stoppage implements part.Room.
-func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
+// OnStoppage implements part.Room.
+func (r *Room) OnStoppage(c *part.Context, s part.Stoppage) {
 	if r.isLeadOfRoomTree() {
 		if r.innerCaps.WatchesStoppages {
-			r.runGameHandler(c, func() { r.inner.Stoppage(c, s) })
+			r.runGameHandler(c, func() { r.inner.OnStoppage(c, s) })
 		}
 		r.flushToPeers(c)
 		return

@@ -23,8 +23,8 @@ func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
 	if p.Acked == r.outgoingLogForPeer(topic).endPosition() || p.NextCall.After(c.At) {
 		return
 	}
-	p.NextCall = c.At.Add(2 * part.CallTimeout)
-	c.Call(part.Address{Topic: topic}, batchEvent, encode(new(r.nextBatchFor(c, topic, logPosition{After: p.Acked}))), batchEvent+" "+topic)
+	p.NextCall = c.At.Add(2 * part.AskTimeout)
+	c.Ask(part.Address{Topic: topic}, batchEvent, encode(new(r.nextBatchFor(c, topic, logPosition{After: p.Acked}))), batchEvent+" "+topic)
 	c.Changed()
 }
 
@@ -47,8 +47,8 @@ func (r *Room) nextBatchFor(c *part.Context, peerName string, at logPosition) ch
 	})
 }
 
-// Answered implements part.Room.
-func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p part.Payload) {
+// OnReply implements part.Room.
+func (r *Room) OnReply(c *part.Context, tag string, status protocol.Code, p part.Payload) {
 	switch kind, name, _ := strings.Cut(tag, " "); kind {
 	case batchEvent:
 		if !c.HasState { // the room has closed meanwhile
@@ -59,7 +59,7 @@ func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p par
 		id, _ := strconv.ParseInt(name, 10, 64) // cannot fail: this room has written the tag
 		r.queueReportToParent(c, report{Answer: &islandReply{ID: id, Code: status, Payload: p}})
 	default:
-		r.runGameHandler(c, func() { r.inner.Answered(c, tag, status, p) })
+		r.runGameHandler(c, func() { r.inner.OnReply(c, tag, status, p) })
 	}
 	r.flushToPeers(c)
 }
@@ -162,7 +162,7 @@ func isBridgeHeartbeat(m *part.Message) bool {
 
 // waitingBridge is a bridge that is long-polling for the next batch.
 type waitingBridge struct {
-	To part.ReplyTo
+	To part.Caller
 	At logPosition
 }
 

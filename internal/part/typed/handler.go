@@ -53,7 +53,7 @@ type Hooks[S, C any] struct {
 	// Player parts only.
 	OnStanding    func(*S, C)
 	DerivedPushes func(s *S, c C, since *part.SharedValue)
-	OnQuery       map[string]func(s *S, c C, arg *part.SharedValue, sum *part.QueryResult) // by event
+	OnQuery       map[string]func(s *S, c C, arg *part.SharedValue, sum *part.Accumulator) // by event
 }
 
 // TallyHook gets the sum that a room has requested from its player parts.
@@ -64,7 +64,7 @@ func NewHooks[S, C any]() Hooks[S, C] {
 	return Hooks[S, C]{
 		Outcomes:      map[HandlerID]func(*S, C, part.Payload, part.Payload, error){},
 		OnQueryResult: map[string]TallyHook[S, C]{},
-		OnQuery:       map[string]func(*S, C, *part.SharedValue, *part.QueryResult){},
+		OnQuery:       map[string]func(*S, C, *part.SharedValue, *part.Accumulator){},
 	}
 }
 

@@ -23,7 +23,7 @@ type Account struct {
 	// linkID is the command that began the last link, and linkRejection is why the account rejected that link. Neither is replicated, so a new
 	// owner retries the link.
 	linkID        uint64
-	linkRejection *part.Answer
+	linkRejection *part.Reply
 	drainUntil    *time.Time // an erasure waits for the parts' pending results until then
 	commands      []openCommand
 }
@@ -85,7 +85,7 @@ var (
 )
 
 // CheckToken returns why a token is no longer valid for the player, or nil.
-func (a *State) CheckToken(t Token) *part.Answer {
+func (a *State) CheckToken(t Token) *part.Reply {
 	isOlder := t.IssuedAt != 0 && t.IssuedAt <= a.ErasedAt
 	switch {
 	case isOlder, t.IsRenewable && a.ErasedAt != 0:
@@ -216,7 +216,7 @@ func (a *Account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 }
 
 // InterceptDelivery returns the outcome of a Deliver message that must not reach a player part, and nil for any other.
-func InterceptDelivery(w *shard.Worker, p Player, m *deliver.Incoming) *part.Answer {
+func InterceptDelivery(w *shard.Worker, p Player, m *deliver.Incoming) *part.Reply {
 	switch a := p.Account(); {
 	case m.From.Topic == entity.AccountTopic:
 		return p.EnsureAccount().handlePeerMessage(w, m)

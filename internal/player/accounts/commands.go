@@ -66,12 +66,12 @@ func (c Command) applyThroughAlias(apply func(Command) (Result, error)) (Result,
 }
 
 var (
-	succeeded = part.Answer{Set: true, Code: protocol.CodeOK}
+	succeeded = part.Reply{Set: true, Code: protocol.CodeOK}
 	isAlias   = part.Failed(protocol.CodeMoved, -1, "the player is an alias")
 	notStored = part.Failed(protocol.CodeUnavailable, -1, "the change waits for the store or a copy")
 )
 
-func (a *Account) apply(w *shard.Worker, c *Command) *part.Answer {
+func (a *Account) apply(w *shard.Worker, c *Command) *part.Reply {
 	a.dropExpiredBan(w)
 	switch invalid := a.CheckToken(c.Token); {
 	case c.Action != ActionInspect && !a.isStorable():
@@ -98,7 +98,7 @@ func (a *Account) apply(w *shard.Worker, c *Command) *part.Answer {
 	return &succeeded
 }
 
-func (a *Account) setBan(w *shard.Worker, ban Ban) *part.Answer {
+func (a *Account) setBan(w *shard.Worker, ban Ban) *part.Reply {
 	if ban.Until != 0 && ban.Until <= a.now(w) {
 		ban = Ban{}
 	}

@@ -38,7 +38,7 @@ var (
 	erasedGoaway = wire.Goaway{Code: protocol.CodeKicked, Reason: "the account was erased", RetryMS: -1}
 )
 
-func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Answer {
+func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Reply {
 	if a.Erasure == NotErased {
 		a.IsClaimed = a.isClaimed() // record the claim before the game state from which it is inferred is deleted
 		a.Erasure = Draining
@@ -52,7 +52,7 @@ func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Answer {
 	return a.erasureProgress()
 }
 
-func (a *Account) erasureProgress() *part.Answer {
+func (a *Account) erasureProgress() *part.Reply {
 	if a.Erasure.IsRunning() {
 		return &beingErased
 	}
@@ -60,7 +60,7 @@ func (a *Account) erasureProgress() *part.Answer {
 }
 
 // rejectDelivery returns the outcome of a Deliver message for a player whose erasure has begun, or nil if the game must still execute it.
-func (a *Account) rejectDelivery(m *deliver.Incoming) *part.Answer {
+func (a *Account) rejectDelivery(m *deliver.Incoming) *part.Reply {
 	isPartOpen := a.Erasure == Draining || a.Erasure == ClosingTopics && !hasID(m.Topic)
 	switch {
 	case m.Topic == part.PushTopic: // it is dropped, as for every player who is offline
@@ -112,7 +112,7 @@ func (a *Account) runErasurePhase(w *shard.Worker) bool {
 // maxDrainTime is how long an erasure waits for pending replies and tasks. The time starts again if the player moves to another node. It is
 // long enough for every game.Context.Ask that was pending when the erasure began. There must be a limit, because a game may begin the next
 // task whenever one ends. Outcomes of Deliver are awaited without a limit.
-const maxDrainTime = 2 * part.CallTimeout
+const maxDrainTime = 2 * part.AskTimeout
 
 func (a *Account) isDraining(w *shard.Worker) bool {
 	if a.drainUntil == nil {

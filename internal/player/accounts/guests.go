@@ -9,7 +9,7 @@ import (
 )
 
 // renew records the expiry of a guest's renewed token. The change is durable, because the guest relies on it for weeks.
-func renew(p Player, until time.Time) *part.Answer {
+func renew(p Player, until time.Time) *part.Reply {
 	a := p.Account().Stored()
 	switch invalid := a.CheckToken(Token{IsGuest: true, IsRenewable: true}); {
 	case invalid != nil:

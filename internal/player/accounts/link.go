@@ -49,7 +49,7 @@ var (
 )
 
 // link is the first step of linking: the guest reserves the account, and asks it to become an alias.
-func (a *Account) link(w *shard.Worker, c *Command) *part.Answer {
+func (a *Account) link(w *shard.Worker, c *Command) *part.Reply {
 	switch {
 	case a.Erasure != NotErased, a.CheckToken(c.Token) == &tokenErased:
 		return &tokenErased
@@ -78,7 +78,7 @@ func (a *Account) link(w *shard.Worker, c *Command) *part.Answer {
 	return &linkPending
 }
 
-func (a *Account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.Answer {
+func (a *Account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.Reply {
 	var in peerMessage
 	isOwnGuest := a.Link == Alias && a.Peer == m.From.Player
 	switch err := envelope.Unmarshal(m.Payload, &in); {
@@ -96,7 +96,7 @@ func (a *Account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.
 }
 
 // acceptLink is the second step of linking: the account becomes an alias of the guest, unless it is banned or in use.
-func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.Answer {
+func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.Reply {
 	a.dropExpiredBan(w)
 	switch invalid := a.CheckToken(token); {
 	case invalid != nil:

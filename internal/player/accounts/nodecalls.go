@@ -27,7 +27,7 @@ func (c Command) NodeCall(maxWait time.Duration) envelope.Envelope {
 }
 
 // ResultOf decodes the reply to [Command.NodeCall].
-func ResultOf(reply part.Answer) (result Result) {
+func ResultOf(reply part.Reply) (result Result) {
 	if reply.Code != protocol.CodeOK || envelope.Unmarshal(reply.Payload, &result) != nil {
 		return Result{Code: protocol.CodeUnavailable, Reason: reply.Text}
 	}
@@ -85,7 +85,7 @@ func (a *Account) continueCommands(w *shard.Worker) {
 		if c.Action != ActionInspect && result.IsFinal() { // an earlier attempt may have made the change
 			a.runtime.Outbox.Barrier = replica.AfterDurable
 		}
-		a.runtime.ReplyToNode(c.ref, part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&result)})
+		a.runtime.ReplyToNode(c.ref, part.Reply{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&result)})
 		return true
 	})
 }

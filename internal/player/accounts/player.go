@@ -29,7 +29,7 @@ type Player interface {
 	// DeleteHistory deletes what is left of the player when all its parts have closed.
 	DeleteHistory(w *shard.Worker)
 	// RejectCall replies to another entity's call. It ignores a cast.
-	RejectCall(call envelope.Envelope, reason part.Answer)
+	RejectCall(call envelope.Envelope, reason part.Reply)
 
 	// HasLoggedIn reports whether the player has ever logged in, other than as a guest.
 	HasLoggedIn() bool

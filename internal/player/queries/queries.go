@@ -28,7 +28,7 @@ type Run struct {
 	isStale  bool
 	arg      part.SharedValue
 	pending  []string // the keys of the players
-	result   part.QueryResult
+	result   part.Accumulator
 }
 
 // Start selects the members and former members that a query reads.
@@ -62,7 +62,7 @@ func (r *Run) read(w *shard.Worker, p standings.Player) {
 
 	before := r.result
 	p.BeginMessage()
-	query := func(c *part.Context) { pt.Player.Query(c, r.attempt.Query.Event, &r.arg, &r.result) }
+	query := func(c *part.Context) { pt.Player.OnQuery(c, r.attempt.Query.Event, &r.arg, &r.result) }
 	if !p.Runtime().RunReadOnly(w, pt, part.OnQuery, query) {
 		r.result = before
 		r.result.Failed++

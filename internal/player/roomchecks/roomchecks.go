@@ -183,7 +183,7 @@ func (c *Checker) sendQueued(w *shard.Worker) {
 func IsCheck(q *entity.Request) bool { return q.Event == part.StandingEvent && q.Session == "" }
 
 // HandleReply handles the outcome of a request for which [IsCheck] is true.
-func (c *Checker) HandleReply(w *shard.Worker, topic string, a part.Answer) {
+func (c *Checker) HandleReply(w *shard.Worker, topic string, a part.Reply) {
 	c.open--
 	p := c.player
 	pt := p.FindPart(topic)

@@ -59,7 +59,7 @@ func IsMissing(pt *entity.Part, room part.Incarnation, number uint64) bool {
 // Adopt calls [Set], and runs the part's hook if that succeeds.
 func Adopt(w *shard.Worker, r *entity.Runtime, pt *entity.Part, standing *entity.Standing) {
 	if Set(pt, standing) {
-		r.Invoke(w, pt, part.Handler{Kind: part.OnStandingReceived}, func(c *part.Context) { pt.Player.StandingReceived(c) })
+		r.Invoke(w, pt, part.Handler{Kind: part.OnStanding}, func(c *part.Context) { pt.Player.OnStanding(c) })
 	}
 }
 

@@ -64,9 +64,9 @@ func (r *Recorder) Add(now time.Time, origin tally.Origin, topic, round string, 
 	return true
 }
 
-// Score adds a score to a round. It returns false if the round rejects it.
-func (r *Recorder) Score(now time.Time, origin tally.Origin, topic, round string, s part.Scored) bool {
-	if !r.set.Score(now, origin, topic, round, s) {
+// SetScore adds a score to a round. It returns false if the round rejects it.
+func (r *Recorder) SetScore(now time.Time, origin tally.Origin, topic, round string, s part.Scored) bool {
+	if !r.set.SetScore(now, origin, topic, round, s) {
 		return false
 	}
 	r.additions = append(r.additions, addition{roundKey: roundKey{topic: topic, round: round}, score: &s})

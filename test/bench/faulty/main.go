@@ -49,8 +49,8 @@ func main() {
 
 type faultyPart struct{ part.Stateless }
 
-// Call implements part.Player.
-func (faultyPart) Call(c *part.Context, m *part.Message) {
+// OnCall implements part.Player.
+func (faultyPart) OnCall(c *part.Context, m *part.Message) {
 	switch m.Event {
 	case "block":
 		time.Sleep(blocksMS * time.Millisecond)
