@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -47,6 +49,12 @@ type tb struct {
 func (t *tb) Helper()                      {}
 func (t *tb) Logf(string, ...any)          {}
 func (t *tb) Errorf(f string, args ...any) { t.errors = append(t.errors, fmt.Sprintf(f, args...)) }
+
+// Fatalf ends the calling goroutine, as that of a real test does.
+func (t *tb) Fatalf(f string, args ...any) {
+	t.Errorf(f, args...)
+	runtime.Goexit()
+}
 
 func (t *tb) has(real *testing.T, text string) {
 	real.Helper()
@@ -352,5 +360,30 @@ func TestUnknownTopics(t *testing.T) {
 	ann := New(t, players[game.None]()).Player("ann")
 	for _, topic := range []string{"", "probe", "other:x", "probe:a b", ":x"} {
 		ann.Refused(protocol.CodeNotFound, topic, "x", nil)
+	}
+}
+
+func TestAdvance_ExplainsDaysOfTicks(t *testing.T) {
+	for expiry, want := range map[time.Duration]string{0: "about 5184000 ticks: probe:a still ticks every 50ms", time.Hour: ""} {
+		f := &tb{TB: t}
+		var test sync.WaitGroup
+		test.Go(func() {
+			w := lenient(f, game.Game{Name: "probe", Room: game.RoomOf(
+				game.OnCreate(func(_ *count, c *game.RoomContext) {
+					c.SetTickInterval(50 * time.Millisecond)
+					c.ExpireAfter(expiry)
+				}),
+				game.OnTick(func(s *count, _ *game.RoomContext) { s.N++ }),
+			)})
+			w.Player("ann").OK("probe:a", "join", nil)
+			w.Advance(72 * time.Hour)
+		})
+		test.Wait()
+
+		if want != "" {
+			f.has(t, want)
+		} else if len(f.errors) > 0 {
+			t.Errorf("errors for a room that expires after %v = %q, want none", expiry, f.errors)
+		}
 	}
 }

@@ -52,6 +52,7 @@ type World struct {
 	nodeReply      part.Reply // the reply to the last envelope.NodeCall
 	panics         int
 	symptoms       symptoms
+	ticks          tickCount
 	random         *rand.PCG
 
 	fate                     func(Delivery) Fate
@@ -164,11 +165,47 @@ func (w *World) Panics() int {
 }
 
 // Advance moves the clock forward by d. Timers fire, rooms tick and calls time out at their times, in order.
+//
+// It runs every tick, so days of them would take hours. If it has run 100,000 ticks, and would run over a million at that rate, it fails
+// the test and names a room that keeps ticking.
 func (w *World) Advance(d time.Duration) {
 	w.tb.Helper()
-	end := w.Now().Add(d)
-	w.runUntil(end, func() bool { return false })
+	begin := w.Now()
+	end := begin.Add(d)
+	w.ticks = tickCount{}
+
+	var expected float64
+	w.runUntil(end, func() bool {
+		expected = w.ticks.extrapolate(w.Now().Sub(begin), d)
+		return expected > maxTicks
+	})
+	if expected > maxTicks {
+		w.tb.Fatalf("gametest: Advance(%v) would run about %.0f ticks: %s still ticks every %v after %v. Let a room that nobody plays in "+
+			"call SetTickInterval(0) or ExpireAfter, and compute what it has missed from c.Now(). If the test needs all these ticks, "+
+			"advance in smaller steps", d, expected, w.ticks.lastTopic, w.ticks.lastPeriod, w.Now().Sub(begin).Round(time.Second))
+	}
 	w.worker.SetNow(end)
+}
+
+// These limit one call of Advance. They count ticks instead of real time, so that a test has the same result on every machine.
+const (
+	minTickSample = 100_000 // a room may tick so often and then stop, as one that expires after an hour does
+	maxTicks      = 1_000_000
+)
+
+// tickCount counts the ticks of all rooms since Advance was last called.
+type tickCount struct {
+	count      int
+	lastTopic  string
+	lastPeriod time.Duration
+}
+
+// extrapolate returns the number of ticks in the whole time, or 0 if it is too early to tell.
+func (t tickCount) extrapolate(passed, whole time.Duration) float64 {
+	if t.count < minTickSample {
+		return 0
+	}
+	return float64(t.count) * whole.Seconds() / passed.Seconds()
 }
 
 // runUntil runs all events that are due by end. It stops earlier when isDone returns true.
