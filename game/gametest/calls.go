@@ -38,11 +38,10 @@ func (p *Pending) Wait() (protocol.Code, game.Payload) {
 // Call calls an event of a part as another part would, not as a client, and waits for the reply as [Player.Call] does.
 func (w *World) Call(from, to game.Address, event string, payload any) (protocol.Code, game.Payload) {
 	w.tb.Helper()
-	return w.Start(from, to, event, payload).Wait()
+	return w.startCall(from, to, event, payload).Wait()
 }
 
-// Start is Call without waiting for the reply.
-func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
+func (w *World) startCall(from, to game.Address, event string, payload any) *Pending {
 	w.lastID++
 	p := &Pending{world: w, deadline: w.Now().Add(part.AskTimeout)}
 	e := envelope.NewCall(envelope.Call, envelope.KeyOf(part.Address(from)), from.Topic, part.Address(to), event, w.encodePayload(payload))
