@@ -122,6 +122,8 @@ type Refusal struct {
 
 // Refuse returns a [*Refusal], which rejects a call with the given code. The client retries after busy or unavailable. Any other error that
 // a handler returns has the code invalid.
+//
+// For a move that the rules forbid now, use [protocol.CodeConflict], or [protocol.CodeTooLate] after its turn or deadline.
 func Refuse(code protocol.Code, format string, args ...any) error {
 	return &Refusal{code, fmt.Sprintf(format, args...)}
 }

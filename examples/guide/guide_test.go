@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -141,7 +142,7 @@ type guesser struct{ Tries int }
 func (g *guesser) guess(c *game.PlayerContext, in word) (bool, error) {
 	secret := *crowd.ReadStanding[word](c)
 	if secret.Text == "" {
-		return false, game.Refuse(protocol.CodeUnavailable, "there is no word yet")
+		return false, game.Refuse(protocol.CodeConflict, "there is no word yet")
 	}
 	g.Tries++
 	return in == secret, nil
@@ -605,4 +606,81 @@ func TestCanvas_ReproducesDebuggingGuideBug(t *testing.T) {
 	w := gametest.New(t, game.Game{Name: "paint", Room: game.RoomOf(game.On("dot", (*canvas).dot, game.Anyone))})
 	w.Player("ann").OK("paint:cat", "dot", map[string]int{"size": 3})
 	want(t, w.Player("bob").OK("paint:cat", "dot", map[string]int{"size": -50}), `{"ink":-47}`)
+}
+
+// avatar has all that belongs to one player, in whichever zone.
+type avatar struct {
+	Zone string // "" for a new player
+	Gold int
+}
+
+var exits = map[string][]string{"": {"meadow"}, "meadow": {"cave"}, "cave": {"meadow"}}
+
+func (a *avatar) travel(c *game.PlayerContext, in struct{ To string }) (game.None, error) {
+	if !slices.Contains(exits[a.Zone], in.To) {
+		return game.None{}, game.Refuse(protocol.CodeConflict, "no path leads there from %q", a.Zone)
+	}
+	if a.Zone != "" {
+		c.Deliver(game.Address{Topic: "zone:" + a.Zone}, "depart", game.None{})
+	}
+	a.Zone = in.To
+	c.Deliver(game.Address{Topic: "zone:" + a.Zone}, "arrive", c.Defer())
+	return game.None{}, nil
+}
+
+var avatars = game.Game{Name: "avatar", Needs: []string{"zone"}, Player: game.PlayerOf(
+	game.On("travel", (*avatar).travel),
+	game.OnDelivered("arrive", func(a *avatar, c *game.PlayerContext, caller game.Caller, err error) { c.Reply(caller, *a, err) }),
+	game.Read("where", func(a avatar, _ *game.PlayerContext, _ game.None) (avatar, error) { return a, nil }),
+)}
+
+type zone struct{ Ticks int }
+
+type spot struct{ X, Y int }
+
+func residents(c *game.RoomContext) game.Table[spot] { return game.TableOf[spot](c, "residents") }
+
+var zones = game.Game{Name: "zone", HasTopic: func(id string) bool { return id != "" && exits[id] != nil }, Room: game.RoomOf(
+	game.OnDeliver("arrive", func(_ *zone, c *game.RoomContext, _ game.Caller) error {
+		residents(c).Put(c.Player(), spot{})
+		return nil
+	}),
+	game.OnDeliver("depart", func(_ *zone, c *game.RoomContext, _ game.None) error {
+		residents(c).Delete(c.Player())
+		c.Remove(c.Player())
+		return nil
+	}),
+	game.OnJoin(func(_ *zone, c *game.RoomContext, _ game.None) error {
+		if _, ok := residents(c).Get(c.Player()); !ok {
+			return game.Refuse(protocol.CodeForbidden, "your avatar is in another zone")
+		}
+		c.SetTickInterval(100 * time.Millisecond)
+		return nil
+	}),
+	game.OnTick(func(z *zone, c *game.RoomContext) {
+		z.Ticks++
+		if c.MemberCount() == 0 {
+			c.SetTickInterval(0)
+		}
+	}),
+)}
+
+func TestWorld_AvatarIsInOneZone(t *testing.T) {
+	w := gametest.New(t, avatars, zones)
+	ann := w.Player("ann")
+	ann.Refused(protocol.CodeConflict, "avatar:", "travel", gametest.JSON(`{"to":"cave"}`))
+	ann.OK("avatar:", "travel", gametest.JSON(`{"to":"meadow"}`))
+	ann.OK("zone:meadow", "join", nil)
+	ann.Refused(protocol.CodeForbidden, "zone:cave", "join", nil)
+
+	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Twice })
+	want(t, ann.OK("avatar:", "travel", gametest.JSON(`{"to":"cave"}`)), `{"zone":"cave","gold":0}`)
+	ann.OK("zone:cave", "join", nil)
+	ann.Refused(protocol.CodeForbidden, "zone:meadow", "join", nil)
+
+	ann.End()
+	w.Advance(30 * 24 * time.Hour) // it would fail if an empty zone kept ticking
+	w.Restart()
+	want(t, w.Player("ann").OK("avatar:", "where", nil), `{"zone":"cave","gold":0}`)
+	w.Player("ann").OK("zone:cave", "join", nil)
 }
