@@ -21,7 +21,7 @@ type tokenSource = func(ctx context.Context) (string, error)
 // reconnects, and uses accountTokens as Options.Tokens. On a server without authentication, accountTokens returns the account's name.
 //
 // If the account has logged in or has state, [CodeOf] returns conflict, and nothing has changed. Link retries until ctx is done or
-// AskTimeout expires. The outcome is unknown then, and it is safe to call Link again.
+// CallTimeout expires. The outcome is unknown then, and it is safe to call Link again.
 func (c *Client) Link(ctx context.Context, accountTokens func(ctx context.Context) (string, error)) error {
 	c.openLinks.Add(1)
 	defer c.openLinks.Add(-1)

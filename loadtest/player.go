@@ -162,7 +162,7 @@ func (p *Player) Cast(ctx context.Context, topic, event string, payload any, all
 		payload = part.PayloadOf(payload) // it may panic, which must not leave a slot taken
 	}
 
-	p.castSlots <- struct{}{} // cannot block forever: each cast ends with its AskTimeout
+	p.castSlots <- struct{}{} // cannot block forever: each cast ends with its CallTimeout
 	outlivesTurn := context.WithValue(p.run.ctx, turnKey{}, turnOf(ctx))
 	awaitOutcome := p.startCall(outlivesTurn, measure.Cast, topic, event, payload, allowed)
 	go func() {

@@ -49,8 +49,8 @@ func SetCounted(c *game.RoomContext, island string, isCounted bool) bool {
 	return true
 }
 
-// AskIsland is [game.Context.Ask] for a part in the named island. [game.OnReply] gets unavailable if another island does not reply within 5
-// s.
+// AskIsland is [game.Context.Ask] for a part in the named island. [game.OnReply] gets unavailable if another island does not reply
+// within 5 s.
 func AskIsland(c *game.RoomContext, island string, to game.Address, event game.AnyName, v any) {
 	c.Ask(to, event, v)
 	lastEffect(c).Island = island

@@ -33,12 +33,12 @@ func (w *World) newSingleNodePolicy() *replica.Policy {
 	return &replica.Policy{Router: fakeNode{w}, Partitions: partitions}
 }
 
-func (n fakeNode) Self() envelope.NodeID              { return localNode }
-func (n fakeNode) Table() *shard.Table                { return n.world.table }
-func (n fakeNode) Locate(part.Address) (string, bool) { return localNode.Name, true }
-func (n fakeNode) Island() (string, bool)             { return n.world.cluster, true }
-func (n fakeNode) IsIsland() bool                     { return n.world.cluster != "gamed" }
-func (n fakeNode) Route(e *envelope.Envelope) error   { return n.ToNode(envelope.NodeID{}, e) }
+func (n fakeNode) Self() envelope.NodeID            { return localNode }
+func (n fakeNode) Table() *shard.Table              { return n.world.table }
+func (n fakeNode) Locate(part.Address) string       { return localNode.Name }
+func (n fakeNode) Island() (string, bool)           { return n.world.cluster, true }
+func (n fakeNode) IsIsland() bool                   { return n.world.cluster != "gamed" }
+func (n fakeNode) Route(e *envelope.Envelope) error { return n.ToNode(envelope.NodeID{}, e) }
 
 func (n fakeNode) ToNode(to envelope.NodeID, e *envelope.Envelope) error {
 	n.world.enqueueMessage(e, to)

@@ -8,8 +8,7 @@ import (
 
 // Locate returns the name of the node that runs a part now, or "" during a failover.
 func Locate(c game.AnyContext, a game.Address) string {
-	node, _ := typed.Raw(c).Cluster.Locate(part.Address(a))
-	return node
+	return typed.Raw(c).Cluster.Locate(part.Address(a))
 }
 
 // Find asks whether a player is online, without creating the player's state. [OnFound] gets the result. Find panics if the part has no

@@ -247,7 +247,7 @@ func (p clusterInfo) Island() (name string, hasQuorum bool) { return p.opt.Name,
 func (p clusterInfo) IsIsland() bool { return p.opt.IsIsland }
 
 // Locate implements part.Cluster.
-func (p clusterInfo) Locate(a part.Address) (node string, here bool) {
+func (p clusterInfo) Locate(a part.Address) (node string) {
 	owner, _ := p.router.Table().OwnerOf(shard.PartitionOf(envelope.KeyOf(a)))
-	return owner.Name, owner == p.router.Self()
+	return owner.Name
 }

@@ -77,8 +77,8 @@ type Tallies interface {
 
 // Cluster knows which node owns an entity.
 type Cluster interface {
-	// Locate returns the name of the owner, or "" when the entity has none now, and whether the owner is this node.
-	Locate(a Address) (node string, here bool)
+	// Locate returns the name of the owner, or "" when the entity has none now.
+	Locate(a Address) (node string)
 	// Island returns the name of this cluster, and whether its policy for network partitions is quorum.
 	Island() (name string, hasQuorum bool)
 	// IsIsland reports whether the operator has configured this cluster as an island: one of several clusters that share a show's players.
@@ -231,7 +231,7 @@ func NewRand() *rand.Rand {
 	return rand.New(rand.NewChaCha8(seed)) // ChaCha8 is a strong generator
 }
 
-// Failed returns an Answer with an error code. A negative retry means no retry hint.
+// Failed returns a Reply with an error code. A negative retry means no retry hint.
 func Failed(code protocol.Code, retry time.Duration, text string) Reply {
 	return Reply{Set: true, Code: code, Text: text, Retry: retry}
 }

@@ -22,7 +22,7 @@ type Game struct {
 	// Room returns the kind of part that all players of one topic share.
 	Room func(id string) RoomKind
 	// PlayerParts is required if the game has both parts.
-	PlayerParts PartLifetime
+	PlayerParts Lifetime
 	// Guests are the events that a client with GuestRole may send; "*": all.
 	Guests []string
 	// Needs are the names of the games that this one sends messages to.

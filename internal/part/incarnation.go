@@ -18,12 +18,12 @@ func (i Incarnation) Qualify(round string) string {
 	return round + "@" + string(strconv.AppendUint(digits[:0], uint64(i), 36))
 }
 
-// PartLifetime says what happens to a game's player parts when their room closes.
-type PartLifetime uint8
+// Lifetime says what happens to a game's player parts when their room closes.
+type Lifetime uint8
 
 // The lifetimes. Package game documents them.
 const (
-	EndWithRoom PartLifetime = iota + 1
+	EndWithRoom Lifetime = iota + 1
 	OutliveRoom
 )
 

@@ -128,7 +128,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	p.HandleReply(w, e, a)
-	if pt := p.findPart(e.FromTopic); pt != nil && e.Flags.Has(envelope.FlagStanding) { // after Joined, which knows more about a new member
+	if pt := p.findPart(e.FromTopic); pt != nil && e.Flags.Has(envelope.FlagStanding) { // after OnView, which knows more about a new member
 		standings.Adopt(w, &p.Runtime, pt, pt.Standing)
 	}
 	if !isOnOldSocket || !p.session.isMemberOf(e.FromTopic) {

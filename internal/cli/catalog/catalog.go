@@ -19,7 +19,7 @@ func Of(games ...game.Game) []part.Game {
 // convertGame leaves a function nil that is nil in g, because nil tells the runtime that the game lacks this part.
 func convertGame(g game.Game) part.Game {
 	converted := part.Game{Name: g.Name, HasTopic: g.HasTopic, Page: g.Page, PagePolicy: g.PagePolicy, Guests: g.Guests, Needs: g.Needs}
-	converted.PlayerParts = part.PartLifetime(g.PlayerParts)
+	converted.PlayerParts = part.Lifetime(g.PlayerParts)
 	if g.HasTopic == nil && g.Room == nil { // otherwise a client would get a daily reward once for each id that it invents
 		converted.HasTopic = func(id string) bool { return id == "" }
 	}

@@ -24,7 +24,7 @@ const (
 	// Tolerance is the longest delay of a probe that does not count as lag.
 	Tolerance = 100 * time.Millisecond
 	// FineInterval is the shortest pause between two probes. A delay below FineInterval + Tolerance may go unnoticed, and
-	// part.NetworkAllowance covers it.
+	// crowd.NetworkAllowance covers it.
 	FineInterval = 100 * time.Millisecond
 
 	returnGrace    = 500 * time.Millisecond // lets the last player who reconnects get the state and resend an answer

@@ -315,7 +315,7 @@ func (r *Room) isUnreachable(c *part.Context, name string) bool {
 	if p := r.Followers[name]; p.Origin != 0 {
 		return !describeIsland(name, p).IsConnected(c.At)
 	}
-	owner, _ := c.Cluster.Locate(part.Address{Topic: name})
+	owner := c.Cluster.Locate(part.Address{Topic: name})
 	return owner == ""
 }
 

@@ -16,11 +16,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed"
 	"gamed/client"
+	"gamed/game"
 	"gamed/games"
 	"gamed/games/echo"
-	"gamed/internal/cli"
-	"gamed/internal/cli/catalog"
 	"gamed/internal/loadtest/report/measure"
 	"gamed/internal/part"
 )
@@ -42,22 +42,18 @@ func main() {
 		}
 		return
 	}
-	faulty := part.Game{Name: "faulty",
-		Player: part.SingleKind(part.Capabilities{}, func() part.Player { return faultyPart{} })}
-	os.Exit(cli.Program{Games: append(catalog.Of(games.All()...), faulty)}.Main(os.Args[1:]))
+	faulty := game.Game{Name: "faulty", Player: game.PlayerOf(game.OnOther(misbehave))}
+	gamed.Main(games.With(faulty)...)
 }
 
-type faultyPart struct{ part.Stateless }
-
-// OnCall implements part.Player.
-func (faultyPart) OnCall(c *part.Context, m *part.Message) {
-	switch m.Event {
+func misbehave(_ *game.None, _ *game.PlayerContext, event string, _ game.Payload) (game.Payload, error) {
+	switch event {
 	case "block":
 		time.Sleep(blocksMS * time.Millisecond)
 	case "panic":
 		panic("meant")
 	}
-	c.Reply(part.EmptyMap)
+	return game.Encode(nil), nil
 }
 
 // probe runs the players and prints what they saw.
