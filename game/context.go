@@ -16,7 +16,7 @@ import (
 
 // AnyContext is *RoomContext or *PlayerContext.
 type AnyContext interface {
-	typed.AnyContext
+	anyPrivateContext
 	baseContext() *Context
 }
 
@@ -28,8 +28,11 @@ type Context struct {
 	scope  part.Scope // what the callback of Sync has read about the member: nothing, the group or the name
 }
 
-// privateContext is an alias so that the field which embeds it is not exported.
-type privateContext = typed.Context
+// These are aliases so that embedding them exports nothing.
+type (
+	privateContext    = typed.Context
+	anyPrivateContext = typed.AnyContext
+)
 
 // RoomContext is the context passed to a room's handlers.
 type RoomContext struct{ Context }

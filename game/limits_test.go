@@ -1,6 +1,7 @@
 package game_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -104,4 +105,18 @@ func TestStanding_TooLargeUndoesItsHandler(t *testing.T) {
 	ann.OK("large:a", "join", nil)
 	ann.Refused(protocol.CodeInvalid, "large:a", "grow", askSize{Bytes: 5 << 20})
 	ann.OK("large:a", "grow", askSize{Bytes: 400 << 10})
+}
+
+func TestTask_RefusesLargeArgument(t *testing.T) {
+	task := &game.Task[[]byte, int]{Name: "count", Run: func(_ context.Context, b []byte) (int, error) { return len(b), nil }}
+	ann := gametest.New(t, game.Game{Name: "x", Player: game.PlayerOf(
+		game.On("start", func(_ *game.None, c *game.PlayerContext, bytes int) (game.None, error) {
+			return game.None{}, task.Start(c, make([]byte, bytes))
+		}),
+		game.OnResult(task, func(*game.None, *game.PlayerContext, []byte, int, error) {}),
+	)}).Player("ann")
+
+	const headerBytes = 3
+	ann.OK("x:", "start", 16<<10-headerBytes)
+	ann.Refused(protocol.CodeInvalid, "x:", "start", 16<<10-headerBytes+1)
 }

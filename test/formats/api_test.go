@@ -74,7 +74,7 @@ func incompatibleChanges(t *testing.T, predecessor string) map[string]string {
 // differsOnlyInPayload reports whether a signature has changed only because game.Payload has become an alias. Its callers still compile.
 func differsOnlyInPayload(line string) bool {
 	_, change, _ := strings.Cut(strings.TrimSpace(line), ": changed from ")
-	was, is, _ := strings.Cut(regexp.MustCompile(`[\w./]+\.Payload\b`).ReplaceAllString(change, "Payload"), " to ")
+	was, is, _ := strings.Cut(regexp.MustCompile(`[\w./]+/(game|protocol/payload)\.Payload\b`).ReplaceAllString(change, "Payload"), " to ")
 	return was == is && strings.Contains(was, "Payload")
 }
 
