@@ -364,7 +364,7 @@ func TestUnknownTopics(t *testing.T) {
 }
 
 func TestAdvance_ExplainsDaysOfTicks(t *testing.T) {
-	for expiry, want := range map[time.Duration]string{0: "about 5184000 ticks: probe:a still ticks every 50ms", time.Hour: ""} {
+	for expiry, want := range map[time.Duration]string{0: "probe:a still ticks every 50ms", 2 * time.Hour: ""} {
 		f := &tb{TB: t}
 		var test sync.WaitGroup
 		test.Go(func() {
@@ -384,6 +384,22 @@ func TestAdvance_ExplainsDaysOfTicks(t *testing.T) {
 			f.has(t, want)
 		} else if len(f.errors) > 0 {
 			t.Errorf("errors for a room that expires after %v = %q, want none", expiry, f.errors)
+		}
+	}
+}
+
+func TestAdvance_ForecastsOnlyWhenSlow(t *testing.T) {
+	for _, c := range []struct {
+		took, whole time.Duration
+		want        bool
+	}{
+		{took: time.Second, whole: 72 * time.Hour, want: false},
+		{took: time.Minute, whole: 2 * time.Hour, want: false},
+		{took: time.Minute, whole: 72 * time.Hour, want: true},
+	} {
+		ticks := tickCount{count: 72_000, last: time.Time{}.Add(c.took)}
+		if got := ticks.isEndless(time.Hour, c.whole); got != c.want {
+			t.Errorf("isEndless after one hour of %v, which took %v = %t, want %t", c.whole, c.took, got, c.want)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (w *World) recordSymptom(s entity.Symptom) {
 }
 
 func (w *World) timeTick(topic string, period time.Duration, began time.Time) {
-	w.ticks = tickCount{count: w.ticks.count + 1, lastTopic: topic, lastPeriod: period}
+	w.ticks = tickCount{count: w.ticks.count + 1, since: w.ticks.since, last: began, lastTopic: topic, lastPeriod: period}
 	if took := time.Since(began); period > 0 && took > period {
 		w.recordSymptom(entity.Symptom{Kind: entity.DroppedTicks, Topic: topic, Count: int(took / period),
 			Cause: "a tick took longer than its period"})

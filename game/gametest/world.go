@@ -166,46 +166,45 @@ func (w *World) Panics() int {
 
 // Advance moves the clock forward by d. Timers fire, rooms tick and calls time out at their times, in order.
 //
-// It runs every tick, so days of them would take hours. If it has run 100,000 ticks, and would run over a million at that rate, it fails
-// the test and names a room that keeps ticking.
+// It runs every tick, so days of them would take hours. It fails the test and names a room that keeps ticking when it has run a million
+// ticks, or when it has taken 30 s and a million more would follow at that rate.
 func (w *World) Advance(d time.Duration) {
 	w.tb.Helper()
 	begin := w.Now()
 	end := begin.Add(d)
-	w.ticks = tickCount{}
+	w.ticks = tickCount{since: time.Now()}
 
-	var expected float64
+	isEndless := false
 	w.runUntil(end, func() bool {
-		expected = w.ticks.extrapolate(w.Now().Sub(begin), d)
-		return expected > maxTicks
+		isEndless = w.ticks.isEndless(w.Now().Sub(begin), d)
+		return isEndless
 	})
-	if expected > maxTicks {
-		w.tb.Fatalf("gametest: Advance(%v) would run about %.0f ticks: %s still ticks every %v after %v. Let a room that nobody plays in "+
-			"call SetTickInterval(0) or ExpireAfter, and compute what it has missed from c.Now(). If the test needs all these ticks, "+
-			"advance in smaller steps", d, expected, w.ticks.lastTopic, w.ticks.lastPeriod, w.Now().Sub(begin).Round(time.Second))
+	if isEndless {
+		w.tb.Fatalf("gametest: Advance(%v) has run %d ticks in the first %v, and %s still ticks every %v. Let a room that nobody plays in "+
+			"call SetTickInterval(0) or expire, and compute what it has missed from c.Now(). If the test needs all these ticks, "+
+			"advance in smaller steps", d, w.ticks.count, w.Now().Sub(begin).Round(time.Second), w.ticks.lastTopic, w.ticks.lastPeriod)
 	}
 	w.worker.SetNow(end)
 }
 
-// These limit one call of Advance. They count ticks instead of real time, so that a test has the same result on every machine.
+// These limit one call of Advance. Rooms may stop ticking at any time, so a forecast counts only when the test is slow already.
 const (
-	minTickSample = 100_000 // a room may tick so often and then stop, as one that expires after an hour does
-	maxTicks      = 1_000_000
+	maxTicks        = 1_000_000
+	slowAdvanceTime = 30 * time.Second // real time
 )
 
 // tickCount counts the ticks of all rooms since Advance was last called.
 type tickCount struct {
-	count      int
-	lastTopic  string
-	lastPeriod time.Duration
+	count       int
+	since, last time.Time // real times
+	lastTopic   string
+	lastPeriod  time.Duration
 }
 
-// extrapolate returns the number of ticks in the whole time, or 0 if it is too early to tell.
-func (t tickCount) extrapolate(passed, whole time.Duration) float64 {
-	if t.count < minTickSample {
-		return 0
-	}
-	return float64(t.count) * whole.Seconds() / passed.Seconds()
+// isEndless reports whether an Advance by whole exceeds the limits, when the World's clock has moved by passed.
+func (t tickCount) isEndless(passed, whole time.Duration) bool {
+	remaining := float64(t.count) * (whole - passed).Seconds() / passed.Seconds()
+	return t.count > maxTicks || t.last.Sub(t.since) > slowAdvanceTime && remaining > maxTicks
 }
 
 // runUntil runs all events that are due by end. It stops earlier when isDone returns true.
