@@ -611,26 +611,35 @@ func TestCanvas_ReproducesDebuggingGuideBug(t *testing.T) {
 // avatar has all that belongs to one player, in whichever zone.
 type avatar struct {
 	Zone string // "" for a new player
+	Next string // the zone that it is on the way to
 	Gold int
 }
 
 var exits = map[string][]string{"": {"meadow"}, "meadow": {"cave"}, "cave": {"meadow"}}
 
 func (a *avatar) travel(c *game.PlayerContext, in struct{ To string }) (game.None, error) {
-	if !slices.Contains(exits[a.Zone], in.To) {
-		return game.None{}, game.Refuse(protocol.CodeConflict, "no path leads there from %q", a.Zone)
+	if a.Next != "" || !slices.Contains(exits[a.Zone], in.To) {
+		return game.None{}, game.Refuse(protocol.CodeConflict, "you cannot go there now")
 	}
-	if a.Zone != "" {
-		c.Deliver(game.Address{Topic: "zone:" + a.Zone}, "depart", game.None{})
-	}
-	a.Zone = in.To
-	c.Deliver(game.Address{Topic: "zone:" + a.Zone}, "arrive", c.Defer())
+	a.Next = in.To
+	c.Deliver(game.Address{Topic: "zone:" + a.Next}, "arrive", c.Defer())
 	return game.None{}, nil
+}
+
+func (a *avatar) arrived(c *game.PlayerContext, caller game.Caller, refused error) {
+	if refused == nil {
+		if a.Zone != "" {
+			c.Deliver(game.Address{Topic: "zone:" + a.Zone}, "depart", game.None{})
+		}
+		a.Zone = a.Next
+	}
+	a.Next = ""
+	c.Reply(caller, *a, refused)
 }
 
 var avatars = game.Game{Name: "avatar", Needs: []string{"zone"}, Player: game.PlayerOf(
 	game.On("travel", (*avatar).travel),
-	game.OnDelivered("arrive", func(a *avatar, c *game.PlayerContext, caller game.Caller, err error) { c.Reply(caller, *a, err) }),
+	game.OnDelivered("arrive", (*avatar).arrived),
 	game.Read("where", func(a avatar, _ *game.PlayerContext, _ game.None) (avatar, error) { return a, nil }),
 )}
 
@@ -674,13 +683,13 @@ func TestWorld_AvatarIsInOneZone(t *testing.T) {
 	ann.Refused(protocol.CodeForbidden, "zone:cave", "join", nil)
 
 	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Twice })
-	want(t, ann.OK("avatar:", "travel", gametest.JSON(`{"to":"cave"}`)), `{"zone":"cave","gold":0}`)
+	want(t, ann.OK("avatar:", "travel", gametest.JSON(`{"to":"cave"}`)), `{"zone":"cave","next":"","gold":0}`)
 	ann.OK("zone:cave", "join", nil)
 	ann.Refused(protocol.CodeForbidden, "zone:meadow", "join", nil)
 
 	ann.End()
 	w.Advance(30 * 24 * time.Hour) // it would fail if an empty zone kept ticking
 	w.Restart()
-	want(t, w.Player("ann").OK("avatar:", "where", nil), `{"zone":"cave","gold":0}`)
+	want(t, w.Player("ann").OK("avatar:", "where", nil), `{"zone":"cave","next":"","gold":0}`)
 	w.Player("ann").OK("zone:cave", "join", nil)
 }
