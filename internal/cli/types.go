@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/game/crowd"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/part"
 	"gamed/internal/part/codec"
@@ -129,12 +130,21 @@ func (gen *typeGenerator) reserveUniqueName(words string) string {
 func (gen *typeGenerator) registerStruct(t reflect.Type, fallbackName string) string {
 	if gen.names[t] == "" {
 		if token.IsIdentifier(t.Name()) {
-			fallbackName = path.Base(t.PkgPath()) + "-" + t.Name()
+			fallbackName = typePrefix(t) + "-" + t.Name()
 		}
 		gen.names[t] = gen.reserveUniqueName(fallbackName)
 		gen.structs = append(gen.structs, t)
 	}
 	return gen.names[t]
+}
+
+// typePrefix returns the name of a type's package. The types of package crowd were in package game until 0.4.0, and keep that prefix, so
+// that client code compiles with types that are generated again.
+func typePrefix(t reflect.Type) string {
+	if t.PkgPath() == reflect.TypeFor[crowd.Scored]().PkgPath() {
+		return "game"
+	}
+	return path.Base(t.PkgPath())
 }
 
 // forEachStruct calls visit for each registered struct, including those that visit itself registers.
