@@ -23,6 +23,9 @@ const (
 	verifyTimeout = 10 * time.Second
 )
 
+// verifyKey marks the context of a call that Verify makes.
+type verifyKey struct{}
+
 // Check records the result of a custom assertion, and returns hasPassed. A failure fails the run, and the report shows the first five
 // messages. The player continues. Use few names, such as "bids rise", and put the values into the message.
 func (p *Player) Check(name string, hasPassed bool, format string, args ...any) bool {
@@ -39,7 +42,8 @@ func (p *Player) Fail(name, format string, args ...any) {
 }
 
 // Verify checks the cluster's state: it makes a read-only call, and compares the reply with want. want is encoded like a payload. Extra
-// keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed.
+// keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed. Its calls do not
+// count for --max-p99.
 //
 // --save-checks FILE writes the calls of Verify to a file, and "load verify FILE" repeats them later, for example after a restore. The
 // player is in no room then.
@@ -60,7 +64,7 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 	gameName, _, _ := strings.Cut(topic, ":")
 	name := "verify " + gameName + " " + event
 	for end := time.Now().Add(verifyTimeout); ; {
-		answer, err := p.Call(ctx, topic, event, payload)
+		answer, err := p.Call(context.WithValue(ctx, verifyKey{}, true), topic, event, payload)
 		if err != nil {
 			p.Check(name, false, "%v", err)
 			return reportedError{err}

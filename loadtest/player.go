@@ -34,6 +34,7 @@ type Player struct {
 
 	run                    *run
 	virtual                *crowd.VirtualPlayer
+	meter                  *measure.Player
 	arrival                *turn // when the player is due; nil without MeasuresArrivals
 	leaveSetup, leaveTurns func()
 	hasLooped              atomic.Bool
@@ -76,6 +77,7 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 		defer func() { <-p.run.logins }()
 	}
 
+	when := p.run.phase()
 	began := arrival.takeDueTime()
 	err := p.virtual.Login(ctx, p.completeOptions(options))
 	if err == nil {
@@ -84,7 +86,12 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 
 	code := crowd.OutcomeCode(err)
 	p.run.crowd.Meter.RecordEvent(measure.Sample{Kind: measure.Login, Code: code, Took: time.Since(began), IsFailed: err != nil, Err: err})
-	arrival.countCall(began, code, p.Client())
+	if arrival != nil && when == inStages {
+		arrival.endCall(began, code)
+		p.meter.Done(began, code, nodeOf(p.Client()))
+	} else if when == inStages {
+		p.meter.RecordWait(began)
+	}
 	if err != nil {
 		return loginError{err}
 	}
@@ -142,8 +149,8 @@ func chainCallbacks[T any](first, second func(T)) func(T) {
 // List the codes that your game's rules may return, such as [protocol.CodeTooLate]. An allowed rejection is still returned as an error.
 //
 // With the context of a turn, which is one iteration of [Player.Turns], the first call is timed from when the turn was due, and so are its
-// retries after a cluster failure. All other calls are timed from their start. A call to a game that the server does not have ends the run
-// with the exit code 2.
+// retries after a cluster failure. All other calls are timed from their start. Every call counts for --max-p99, whatever its outcome. A call
+// to a game that the server does not have ends the run with the exit code 2.
 func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (client.Payload, error) {
 	return p.startCall(ctx, measure.Call, topic, event, payload, allowed)()
 }
@@ -196,6 +203,8 @@ func (p *Player) startCall(
 		payload = encoded
 	}
 
+	when := p.run.phase()
+	isCounted := p.run.calls.begin()
 	turn := turnOf(ctx)
 	began := turn.takeDueTime()
 	awaitAnswer := func() (client.Payload, error) {
@@ -207,19 +216,41 @@ func (p *Player) startCall(
 
 	return func() (client.Payload, error) {
 		answer, err := awaitAnswer()
+		if !isCounted {
+			return answer, err
+		}
+		defer p.run.calls.open.Done()
+
 		sample.Took = time.Since(began)
 		sample.Code = crowd.OutcomeCode(err)
 		sample.Received = len(answer)
 		sample.IsFailed = err != nil && !slices.Contains(allowed, protocol.Code(sample.Code))
 		sample.Err = err
 		p.run.crowd.Meter.RecordEvent(sample)
-		turn.countCall(began, sample.Code, c)
+		turn.endCall(began, sample.Code)
+		switch {
+		case ctx.Value(verifyKey{}) != nil: // all players verify at the same moment, which no real crowd does
+		case when == inStages:
+			p.meter.Done(began, sample.Code, nodeOf(c))
+		case when == inSetup:
+			p.meter.RecordWait(began) // it may have lasted until a fault
+			fallthrough
+		default:
+			p.run.crowd.Meter.RecordCallOutsideStages(sample.Took)
+		}
 
 		if sample.IsFailed && !report.IsError(sample.Code) {
 			return nil, p.reportRefusal(topic, err)
 		}
 		return answer, err
 	}
+}
+
+func nodeOf(c *client.Client) string {
+	if c == nil {
+		return ""
+	}
+	return c.Node()
 }
 
 func (p *Player) reportRefusal(topic string, err error) error {

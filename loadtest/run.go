@@ -35,7 +35,10 @@ type run struct {
 	logins   chan struct{}           // semaphore for the logins outside the turns
 
 	inSetup, inTurns, running sync.WaitGroup // count the players in each phase
+	playing                   atomic.Int64   // players whose Play has begun
 	failed                    atomic.Int64   // players whose Play has returned an error
+	hasLoops                  atomic.Bool    // a player has called Turns
+	calls                     callTracker
 
 	started   chan struct{}   // closed when the stages begin; the two fields below are set before
 	finishing context.Context // ends when the last turn has taken too long
@@ -46,6 +49,49 @@ type run struct {
 	findings     check.Findings
 	checks       map[string]*report.Check
 	expectations []report.Expectation
+}
+
+// phase is a part of a run. See the package comment.
+type phase uint8
+
+const (
+	inSetup phase = iota
+	inStages
+	inFinalChecks
+)
+
+func (r *run) phase() phase {
+	switch {
+	case wait.IsClosed(r.over):
+		return inFinalChecks
+	case wait.IsClosed(r.started):
+		return inStages
+	}
+	return inSetup
+}
+
+// callTracker lets a run wait for calls that outlive Play, such as those of a callback. It is safe for concurrent use.
+type callTracker struct {
+	mu       sync.RWMutex // guards isClosed
+	isClosed bool
+	open     sync.WaitGroup
+}
+
+// begin reports whether a call that begins now counts. If so, call open.Done when its outcome is recorded.
+func (t *callTracker) begin() (isCounted bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if !t.isClosed {
+		t.open.Add(1)
+	}
+	return !t.isClosed
+}
+
+// close stops counting new calls. They would only fail because the run logs their players out.
+func (t *callTracker) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isClosed = true
 }
 
 // errNoGame aborts a run, because calls to a game that the server does not have would test nothing.
@@ -70,9 +116,8 @@ func (s Scenario) Run(ctx context.Context, site crowd.Site) (*report.Report, err
 		err = cause
 	}
 
-	r.abort(nil)
-	awaitGroup(context.Background(), &r.running, abandonAfter)
 	if err != nil {
+		r.endPlayers(players)
 		return nil, fmt.Errorf("%s: %w", s.Name, err)
 	}
 	return r.buildReport(), nil
@@ -82,7 +127,7 @@ func (r *run) newPlayers() (players []*Player) {
 	for _, v := range r.crowd.All {
 		players = append(players, &Player{
 			Name: v.Name, Number: r.crowd.FirstPlayer() + v.Number, Random: r.crowd.NewRandom(1<<43 | uint64(v.Number)),
-			run: r, virtual: v, castSlots: make(chan struct{}, maxOpenCasts),
+			run: r, virtual: v, meter: r.crowd.Meter.NewPlayer(), castSlots: make(chan struct{}, maxOpenCasts),
 			leaveSetup: sync.OnceFunc(r.inSetup.Done), leaveTurns: sync.OnceFunc(r.inTurns.Done),
 		})
 	}
@@ -119,18 +164,21 @@ func (r *run) playPhases(players []*Player) error {
 		if !awaitGroup(r.ctx, &r.inTurns, crowd.FinishTimeout+abandonAfter) {
 			r.addViolation(check.Stalled, "a turn did not return after its context was canceled")
 		}
-	}, r.awaitFinalChecks)
+	}, func() {
+		r.awaitFinalChecks()
+		r.endPlayers(players)
+	})
 }
 
 // startPlayersOnSchedule starts one player after the other, each when it is due.
 func (r *run) startPlayersOnSchedule(players []*Player) {
 	schedule := r.crowd.NewCallSchedule(0, 1)
 	for _, p := range players {
-		due, ok := schedule.Next(r.finishing, r.stop)
+		due, ok := p.meter.Next(r.finishing, r.stop, schedule)
 		if !ok {
 			return
 		}
-		p.arrival = newTurn(schedule, due)
+		p.arrival = &turn{due: due}
 		r.startPlayer(p)
 	}
 }
@@ -140,11 +188,29 @@ func (r *run) awaitFinalChecks() {
 	close(r.over)
 	if !awaitGroup(r.ctx, &r.running, crowd.FinishTimeout) {
 		r.addViolation(check.Stalled, "not all players had finished %v after their last turn", crowd.FinishTimeout)
+		return
 	}
+
+	r.calls.close()
+	if !awaitGroup(r.ctx, &r.calls.open, crowd.FinishTimeout) {
+		r.addViolation(check.Stalled, "calls were still open %v after all players had finished", crowd.FinishTimeout)
+	}
+}
+
+// endPlayers cancels what the players are still doing. A call that has never ended fails now, and counts with the time that it was open.
+func (r *run) endPlayers(players []*Player) {
+	r.calls.close()
+	r.abort(nil)
+	if !awaitGroup(context.Background(), &r.calls.open, abandonAfter) { // a call may have a context of its own
+		crowd.ForEachParallel(players, (*Player).logout)
+		awaitGroup(context.Background(), &r.calls.open, abandonAfter)
+	}
+	awaitGroup(context.Background(), &r.running, abandonAfter)
 }
 
 func (r *run) startPlayer(p *Player) {
 	ctx := r.ctx
+	r.playing.Add(1)
 	r.inSetup.Add(1)
 	r.inTurns.Add(1)
 	r.running.Go(func() {
@@ -226,6 +292,8 @@ func (r *run) buildReport() *report.Report {
 	defer r.mu.Unlock()
 
 	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
+	result.Players = int(r.playing.Load()) // with MeasuresArrivals, the stages may have fewer arrivals than there are players
+	result.HasTurns = r.hasLoops.Load() && r.crowd.Load.Stages.HasCalls()
 	result.Expectations = r.expectations
 	for _, c := range r.checks {
 		result.AddChecks(*c)

@@ -6,9 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/client"
 	"gamed/internal/loadtest/report"
-	"gamed/internal/loadtest/report/measure"
 )
 
 // Turns is the player's loop. It yields whenever the player is due to act; pass the context to the calls of that turn. The pauses are
@@ -24,11 +22,11 @@ func (p *Player) Turns(ctx context.Context) iter.Seq[context.Context] {
 
 			schedule := p.run.crowd.NewCallSchedule(p.virtual.Number, p.run.crowd.Players)
 			for {
-				due, ok := schedule.Next(ctx, p.run.stop)
+				due, ok := p.meter.Next(ctx, p.run.stop, schedule)
 				if !ok {
 					return true
 				}
-				if !yield(context.WithValue(ctx, turnKey{}, newTurn(schedule, due))) {
+				if !yield(context.WithValue(ctx, turnKey{}, &turn{due: due})) {
 					return false
 				}
 			}
@@ -42,6 +40,7 @@ func (p *Player) runLoop(ctx context.Context, playTurns func(context.Context) (i
 		panic("load: a player can loop over Turns only once")
 	}
 
+	p.run.hasLoops.Store(true)
 	p.leaveSetup()
 	if !p.awaitSignal(ctx, p.run.started) {
 		return
@@ -72,16 +71,11 @@ func (p *Player) awaitSignal(ctx context.Context, signal <-chan struct{}) bool {
 
 // turn is one moment at which a player is due to act. Its methods accept nil, which stands for a call outside the turns.
 type turn struct {
-	schedule   *measure.Player
 	due        time.Time
 	isDueTaken atomic.Bool // a call whose latency is measured from due is running, or was answered
 }
 
 type turnKey struct{}
-
-func newTurn(schedule *measure.Player, due time.Time) *turn {
-	return &turn{schedule: schedule, due: due}
-}
 
 func turnOf(ctx context.Context) *turn {
 	t, _ := ctx.Value(turnKey{}).(*turn)
@@ -96,19 +90,10 @@ func (t *turn) takeDueTime() time.Time {
 	return t.due
 }
 
-// countCall records a call's latency and result for the report's time line. If the turn's first call has failed, the player is still
-// waiting for a result, so the next call is also measured from the turn's due time.
-func (t *turn) countCall(began time.Time, code string, c *client.Client) {
-	if t == nil {
-		return
-	}
-	if began.Equal(t.due) && report.IsError(code) {
+// endCall is called when a call has ended. If the turn's first call has failed, the player is still waiting for a result, so the next call
+// is also measured from the turn's due time.
+func (t *turn) endCall(began time.Time, code string) {
+	if t != nil && began.Equal(t.due) && report.IsError(code) {
 		t.isDueTaken.Store(false)
 	}
-
-	node := ""
-	if c != nil {
-		node = c.Node()
-	}
-	t.schedule.Done(began, code, node)
 }

@@ -90,6 +90,10 @@ func (o *options) buildSite() (site crowd.Site, err error) {
 		return site, errors.New("want at least 1 for --players, and no negative --think, --round-trip or --payload")
 	}
 
+	if o.limits.P99 < 0 {
+		return site, fmt.Errorf("--max-p99 %v: want a positive time", o.limits.P99)
+	}
+
 	level := slog.LevelWarn
 	if o.verbose {
 		level = slog.LevelDebug

@@ -14,9 +14,12 @@ import (
 	"gamed/internal/loadtest/report/measure"
 )
 
+// jobVersion changes whenever generators measure or check differently. An older one could make a run pass, because it reports less.
+const jobVersion = 3
+
 // Job is the share of a load test that the leader process assigns to one generator process.
 type Job struct {
-	Version int      // report.Version of the leader
+	Version int      // jobVersion of the leader
 	Args    []string // the leader's command line
 	Run     string   // part of the names that all generators share, such as the topic of a show
 	Seed    uint64

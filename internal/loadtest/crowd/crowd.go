@@ -179,14 +179,13 @@ func (c *Crowd) IsGenerator() bool { return c.Load.generator != nil }
 // AwaitGenerators waits until all generators have come to the same point, or ctx ends. A process that plays alone does not wait.
 func (c *Crowd) AwaitGenerators(ctx context.Context) { c.Load.generator.waitAtBarrier(ctx) }
 
-// NewCallSchedule returns the measure.Player that schedules and measures the calls of one player, out of players in total. Call it after
-// PlayStages has begun.
-func (c *Crowd) NewCallSchedule(playerNumber, players int) *measure.Player {
+// NewCallSchedule returns the schedule of one player, out of players in total. Call it after PlayStages has begun.
+func (c *Crowd) NewCallSchedule(playerNumber, players int) *measure.Schedule {
 	random := c.NewRandom(1<<41 | uint64(playerNumber))
 	if len(c.Load.Stages) == 0 {
-		return c.Meter.NewPlayer(measure.PauseSchedule(cmp.Or(c.Pause, time.Second), random))
+		return measure.PauseSchedule(cmp.Or(c.Pause, time.Second), random)
 	}
-	return c.Meter.NewPlayer(c.Load.Stages.Schedule(c.PlayStart, players, random))
+	return c.Load.Stages.Schedule(c.PlayStart, players, random)
 }
 
 // NewRandom returns a separate random generator for each stream number.

@@ -65,10 +65,10 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 func (g *Generator) playAndSendResult(ctx context.Context, play func(context.Context, *Generator) (*report.Report, error)) {
 	var res generatorResult
 	var err error
-	if g.Version == report.Version {
+	if g.Version == jobVersion {
 		res.Report, err = play(ctx, g)
 	} else {
-		err = fmt.Errorf("the generator has version %d, the leader has %d: use the same program on all machines", report.Version, g.Version)
+		err = fmt.Errorf("the generator has version %d, the leader has %d: use the same program on all machines", jobVersion, g.Version)
 	}
 
 	if err != nil {

@@ -97,7 +97,7 @@ func (l *leader) assignJobs(players int, args []string) error {
 	n := len(l.generators)
 	for i, g := range l.generators {
 		first := firstPlayer(i, n, players)
-		g.send(leaderMessage{Job: &Job{Version: report.Version, Args: args, Run: l.RunID, Seed: l.Seed, Addrs: l.Addrs, Ports: l.Nodes.Ports(),
+		g.send(leaderMessage{Job: &Job{Version: jobVersion, Args: args, Run: l.RunID, Seed: l.Seed, Addrs: l.Addrs, Ports: l.Nodes.Ports(),
 			Index: i, Generators: n, First: first, Players: firstPlayer(i+1, n, players) - first, Total: players,
 			HasPowerCut: l.HasPowerCut()}})
 		var s generatorMessage

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,12 +47,10 @@ func (r *Report) CheckLimits(l Limits) {
 		excused = r.Codes[measure.Unsent]
 	}
 
-	exceeded := func(format string, args ...any) { r.Exceeded = append(r.Exceeded, fmt.Sprintf(format, args...)) }
-	if p99 := time.Duration(r.Answer.P99 * float64(time.Millisecond)); l.P99 > 0 && p99 > l.P99 {
-		exceeded("the p99 latency is %s, the limit is %v", measure.FormatMillis(r.Answer.P99), l.P99)
-	}
+	r.checkLatency(l.P99)
+	r.checkSamples()
 	if failed := r.failedPercent(excused); l.Errors >= 0 && failed > l.Errors {
-		exceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
+		r.addExceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
 	}
 
 	tolerated := l.Lost > 0 && r.Lost <= l.Lost
@@ -59,6 +58,39 @@ func (r *Report) CheckLimits(l Limits) {
 		tolerated = tolerated && v.Kind.Class() == check.Lost
 	}
 	r.OK = len(r.Exceeded) == 0 && (len(r.Violations) == 0 || tolerated)
+}
+
+func (r *Report) addExceeded(format string, args ...any) {
+	r.Exceeded = append(r.Exceeded, fmt.Sprintf(format, args...))
+}
+
+// checkLatency applies the limit to the calls of the stages, and to all calls. So a fast setup cannot hide slow stages, and a slow setup is
+// judged too.
+func (r *Report) checkLatency(limit time.Duration) {
+	limitMS := float64(limit) / float64(time.Millisecond)
+	switch {
+	case limit == 0:
+	case r.Answer.Count == 0:
+		r.addExceeded("--max-p99 has no samples, because no call was made during the stages")
+	case r.Answer.P99 > limitMS:
+		r.addExceeded("the p99 latency is %s, the limit is %v", measure.FormatMillis(r.Answer.P99), limit)
+	case r.AllCalls.P99 > limitMS:
+		r.addExceeded("the p99 latency is %s with the calls before and after the stages, the limit is %v",
+			measure.FormatMillis(r.AllCalls.P99), limit)
+	}
+}
+
+// checkSamples fails a run that has tested nothing, such as one whose players wait for a push that never comes.
+func (r *Report) checkSamples() {
+	hasTimings := slices.ContainsFunc(r.Events, func(e Event) bool { return e.Kind == measure.Timing })
+	switch {
+	case r.Calls > 0, r.Interrupted, len(r.Violations) > 0, len(r.Exceeded) > 0:
+	case len(r.Events) == 0:
+		r.addExceeded("there are no samples, because no player logged in")
+	case r.HasTurns && len(r.Checks) == 0 && !hasTimings:
+		r.addExceeded("there are no samples: the stages asked for turns, but no call was made in them, and nothing was checked. " +
+			"For players who only listen, use a rate of 0, as in --stages 20s:0")
+	}
 }
 
 func (r *Report) findWhoWasTooSlow() string {

@@ -29,11 +29,15 @@ type Report struct {
 	Generators  int     `json:"generators,omitempty"` // processes that shared the players; 0: the tool played alone
 	Seconds     float64 `json:"seconds"`              // duration of the whole run
 
+	HasTurns bool `json:"has_turns,omitempty"` // the stages asked for turns, and a player was there to take them
+
+	// Calls and the next four fields count the calls that began during the stages, whatever their outcome.
 	Calls     int64            `json:"calls"`
 	PerSecond float64          `json:"calls_per_second"`
 	Errors    int64            `json:"errors"`           // calls that the cluster did not answer as it should; see IsError
 	Codes     map[string]int64 `json:"codes"`            // how often each outcome of a call came
 	Answer    measure.Latency  `json:"answer"`           // from the moment when a call was due, including retries and reconnects
+	AllCalls  measure.Latency  `json:"all_calls"`        // Answer, together with the calls before and after the stages
 	LongestAt int              `json:"longest_answer_t"` // the second in which the slowest call completed
 	Late      measure.Latency  `json:"generator_late"`
 	TooSlow   string           `json:"too_slow,omitempty"` // who has kept players from making all their turns: "generator" or "cluster"
@@ -163,10 +167,11 @@ type Roamed struct {
 
 // Outage describes a fault's impact on the players.
 type Outage struct {
-	At      int             `json:"t"` // seconds since the start
-	Fault   string          `json:"fault"`
-	Players int64           `json:"players"`  // players who waited for a reply or a push longer than noticeableWait
-	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
+	At       int             `json:"t"` // seconds since the start
+	Fault    string          `json:"fault"`
+	Players  int64           `json:"players"`          // players who waited for a reply or a push longer than noticeableWait
+	Waited   measure.Latency `json:"unserved"`         // the longest wait of each of them
+	Measured int64           `json:"measured_players"` // players who waited for anything, however briefly. The others' service is unknown
 }
 
 // noticeableWait is how long a player waits before it counts as affected by a fault.
@@ -219,6 +224,7 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	sum := t.Sum()
 	took := sum.Took.Histogram()
 	r.Answer = took.Latency()
+	r.AllCalls = slices.Concat(sum.Took, sum.Outside).Histogram().Latency()
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
 	r.Nodes = max(r.Nodes, len(sum.Nodes)) // one address may be a proxy for many nodes
@@ -258,6 +264,7 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 			if n := len(r.Faults); n < len(waits) {
 				o.Waited = waits[n].Over(noticeableWait).Histogram().Latency()
 				o.Players = o.Waited.Count
+				o.Measured = waits[n].Histogram().Latency().Count
 			}
 			r.Faults = append(r.Faults, o)
 		}
@@ -320,6 +327,7 @@ func (r *Report) Add(other *Report) {
 	r.AddViolations(other.Violations...)
 	r.AddChecks(other.Checks...)
 	r.Players += other.Players
+	r.HasTurns = r.HasTurns || other.HasTurns
 	r.LoginsPerSecond += other.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {
 		r.Deposits = &Deposits{Acknowledged: a.Acknowledged + b.Acknowledged, Repeated: a.Repeated + b.Repeated, Broken: a.Broken + b.Broken,

@@ -152,7 +152,7 @@ if (report.checks) {
 if (marks.length) {
   document.getElementById('faults').hidden = false;
   table(document.querySelector('#faults table'), [['fault', 'at', 'players', 'waited: half of them at most', '99 of 100', 'longest'],
-    ...marks.map(m => [m.fault, clock(m.t), count(m.players), ...(m.players ? [ms(m.unserved.p50_ms), ms(m.unserved.p99_ms), ms(m.unserved.max_ms)] : ['–', '–', '–'])])]);
+    ...marks.map(m => [m.fault, clock(m.t), m.measured_players ? count(m.players) : 'not measured', ...(m.players ? [ms(m.unserved.p50_ms), ms(m.unserved.p99_ms), ms(m.unserved.max_ms)] : ['–', '–', '–'])])]);
 }
 if (report.stoppages) {
   document.getElementById('stoppages').hidden = false;

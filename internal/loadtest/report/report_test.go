@@ -122,9 +122,17 @@ func TestLimits(t *testing.T) {
 		change func(*Report, *Limits)
 		ok     bool
 	}{
-		"all is well":     {func(*Report, *Limits) {}, true},
-		"too slow":        {func(_ *Report, l *Limits) { l.P99 = 19 * time.Millisecond }, false},
-		"fast enough":     {func(_ *Report, l *Limits) { l.P99 = 20 * time.Millisecond }, true},
+		"all is well": {func(*Report, *Limits) {}, true},
+		"too slow":    {func(_ *Report, l *Limits) { l.P99 = 19 * time.Millisecond }, false},
+		"fast enough": {func(_ *Report, l *Limits) { l.P99 = 20 * time.Millisecond }, true},
+		"slow setup": {func(r *Report, l *Limits) {
+			r.AllCalls.P99 = 30
+			l.P99 = 20 * time.Millisecond
+		}, false},
+		"only the setup has calls": {func(r *Report, l *Limits) {
+			r.AllCalls, r.Answer = r.Answer, measure.Latency{}
+			l.P99 = time.Hour
+		}, false},
 		"too many errors": {func(_ *Report, l *Limits) { l.Errors = 0.09 }, false},
 		"few errors":      {func(_ *Report, l *Limits) { l.Errors = 0.1 }, true},
 		"lost":            {func(r *Report, _ *Limits) { r.AddViolations(check.Violation{Kind: check.MoneyLost, Count: 2}) }, false},
@@ -147,7 +155,7 @@ func TestLimits(t *testing.T) {
 	} {
 		r := &Report{Calls: 1000, Errors: 1}
 		l := Limits{Errors: -1}
-		r.Answer.P99 = 20
+		r.Answer = measure.Latency{Count: 1000, P99: 20}
 		c.change(r, &l)
 		r.CheckLimits(l)
 		if r.OK != c.ok {

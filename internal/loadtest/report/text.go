@@ -32,6 +32,9 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Answer.Count > 0 {
 		line("longest", "a wait of %s, which ended at %d s", measure.FormatMillis(r.Answer.Max), r.LongestAt)
 	}
+	if r.AllCalls.Count > r.Answer.Count {
+		line("all calls", "%s with those before and after the stages; %v", formatCount(r.AllCalls.Count), r.AllCalls)
+	}
 	line("offered", "%s scheduled, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
 	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
 	r.writeEvents(line)
@@ -41,7 +44,7 @@ func (r *Report) WriteText(w io.Writer) error {
 
 	r.writeScenarioDetails(line)
 	for _, f := range r.Faults {
-		line("fault", "%s at %d s: %s players waited longer than %v: %v", f.Fault, f.At, formatCount(f.Players), noticeableWait, f.Waited)
+		line("fault", "%s at %d s: %s", f.Fault, f.At, f.describeWaits(r.Players))
 	}
 	if r.Reconnect != nil {
 		line("reconnect", "%v", *r.Reconnect)
@@ -83,6 +86,19 @@ func (r *Report) WriteText(w io.Writer) error {
 		return fmt.Errorf("write report: %w", err)
 	}
 	return nil
+}
+
+// describeWaits says how long the players waited. Those who made no call did not wait, but that does not show that they were served.
+func (o Outage) describeWaits(players int) string {
+	if o.Measured == 0 {
+		return "not measured, because no player made a call after it"
+	}
+
+	text := fmt.Sprintf("%s players waited longer than %v: %v", formatCount(o.Players), noticeableWait, o.Waited)
+	if silent := int64(players) - o.Measured; silent > 0 {
+		text += "; " + formatCount(silent) + " made no call after it"
+	}
+	return text
 }
 
 // Verdict is the result in plain words. It begins with PASSED, FAILED or INTERRUPTED.

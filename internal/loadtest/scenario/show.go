@@ -543,7 +543,7 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 		}
 
 		b := &bot{VirtualPlayer: v, show: s.show, grace: s.grace, topic: s.topic, onPush: onPush, done: make(chan struct{}),
-			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop, approvalDue: s.approvalDue, payloads: &s.payloads,
+			meter: s.Meter, schedule: s.Meter.NewPlayer(), stop: s.Load.Stop, approvalDue: s.approvalDue, payloads: &s.payloads,
 			plan: botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
 			lag:  s.lag, socketLag: &v.Lag,
 			screens: make([]questionScreen, len(s.show.Questions))}

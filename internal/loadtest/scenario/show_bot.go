@@ -96,7 +96,9 @@ func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	var p client.Payload
 	var err error
 	if b.branchTopic, err = b.Branch(ctx, b.topic); err == nil {
+		began := time.Now()
 		p, err = b.Join(ctx, b.branchTopic)
+		b.recordLobbyCall("join", began, err)
 	}
 
 	f := p.Fields()
@@ -120,6 +122,18 @@ func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	if err := b.enterNickname(ctx); err != nil {
 		b.recordFailure("enter a nickname: %v", err)
 	}
+}
+
+// recordLobbyCall measures a call before the first question.
+func (b *bot) recordLobbyCall(event string, began time.Time, err error) {
+	if wait.IsClosed(b.stop) {
+		return // the test was interrupted, which is no error of the cluster
+	}
+
+	took := time.Since(began)
+	b.meter.RecordCallOutsideStages(took)
+	b.meter.RecordEvent(measure.Sample{Kind: measure.Call, Topic: b.topic, Event: event, Code: crowd.OutcomeCode(err), Took: took,
+		IsFailed: err != nil, Err: err})
 }
 
 func (b *bot) recordFailure(format string, args ...any) {
@@ -193,7 +207,7 @@ func (b *bot) screenOf(q int) *questionScreen {
 // recordPushWait measures how long the bot has waited for the push that came now. The caller holds the mutex.
 func (b *bot) recordPushWait(nextDue time.Time) {
 	if !b.nextPushDue.IsZero() {
-		b.schedule.RecordPush(b.nextPushDue)
+		b.schedule.RecordWait(b.nextPushDue)
 	}
 	b.nextPushDue = nextDue
 }

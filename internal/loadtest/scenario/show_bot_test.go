@@ -20,7 +20,7 @@ func (l fixedLag) OfCall() func() time.Duration   { return func() time.Duration 
 
 // newManualBot returns a bot for one question of 10 s.
 func newManualBot(meter *measure.Meter, lag fixedLag) *bot {
-	b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
+	b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(), topic: "trivia:t", onPush: func(string, int) {},
 		payloads: &sharedPayloads{}, lag: &lagProbe{began: time.Now()}, socketLag: lag,
 		show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
 		screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}

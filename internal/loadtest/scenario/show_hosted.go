@@ -46,9 +46,13 @@ func nicknameOf(bot uint64) string {
 // enterNickname makes the only call of the player's page between the join and the first question.
 func (b *bot) enterNickname(ctx context.Context) error {
 	nick := nicknameOf(b.plan.bot)
-	if _, err := b.Call(ctx, b.branchTopic, "nick", part.NewMap().Text("nick", nick)); err != nil {
+	began := time.Now()
+	_, err := b.Call(ctx, b.branchTopic, "nick", part.NewMap().Text("nick", nick))
+	b.recordLobbyCall("nick", began, err)
+	if err != nil {
 		return err
 	}
+
 	b.mu.Lock()
 	b.rec.Nick = nick
 	b.mu.Unlock()

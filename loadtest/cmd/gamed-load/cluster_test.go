@@ -82,7 +82,7 @@ func TestAgents_ShareRate(t *testing.T) {
 
 	line := fmt.Sprintf("bank --players 40 --stages 2s:1 --think 400ms --seed 1 --addr %s --agents %s,%s", start(t, nil), one, two)
 	if r := exact(t, line, "--agent-key-file", key); r.Generators != 2 || r.Players != 40 || r.Calls == 0 ||
-		r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
+		r.Calls > 260 || r.Deposits.Acknowledged != r.Codes["ok"] {
 		t.Errorf("report = %+v, want 2 generators, 40 players and about 200 acknowledged calls", r)
 	}
 	if code, _, errs := load(t, nil, strings.Fields(line)...); code != command.ExitConnect || !strings.Contains(errs, "--agent-key-file") {

@@ -3,8 +3,9 @@
 //	stages, err := measure.ParseStages("30s:0-5000, 2m:5000") // calls per second of all players together
 //	meter := measure.NewMeter(nil)
 //	defer meter.Start()()
-//	p := meter.NewPlayer(stages.Schedule(begin, players, random))
-//	for due, ok := p.Next(ctx, stop); ok; due, ok = p.Next(ctx, stop) {
+//	p := meter.NewPlayer()
+//	schedule := stages.Schedule(begin, players, random)
+//	for due, ok := p.Next(ctx, stop, schedule); ok; due, ok = p.Next(ctx, stop, schedule) {
 //		err := call()
 //		p.Done(due, "ok", "gamed-1")
 //	}

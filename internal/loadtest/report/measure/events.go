@@ -26,11 +26,11 @@ const maxEvents = 200
 // Sample is one occurrence of an event.
 type Sample struct {
 	Kind           EventKind
-	Topic, Event   string // all topics of a game count together
-	Code           string // the outcome; only "ok" has a duration
-	Took           time.Duration
-	Sent, Received int  // bytes of the payloads
-	IsFailed       bool // the scenario did not allow this outcome
+	Topic, Event   string        // all topics of a game count together
+	Code           string        // the outcome
+	Took           time.Duration // 0 for a failure: unknown
+	Sent, Received int           // bytes of the payloads
+	IsFailed       bool          // the scenario did not allow this outcome
 	Err            error
 }
 
@@ -69,7 +69,7 @@ func (m *Meter) RecordEvent(s Sample) {
 	e.sum.Sent += int64(s.Sent)
 	e.sum.Received += int64(s.Received)
 
-	if s.Code == "ok" && s.Kind != Push {
+	if s.Kind != Push && (s.Code == "ok" || s.Took > 0) {
 		e.took.Add(s.Took)
 	}
 	if s.IsFailed {

@@ -1,7 +1,9 @@
 package measure
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,12 +17,15 @@ const Unsent = "unsent"
 // unsentAfter is how late a call must be to count as unsent. The last calls of a test are often a little late.
 const unsentAfter = time.Second
 
+// simultaneous is how close together faults must be to share their waits. Nobody can tell which of them a later call has waited for.
+const simultaneous = 500 * time.Millisecond
+
 // Meter collects the calls of one process. It is safe for concurrent use.
 type Meter struct {
 	onSecond func(Second) // gets each second when it is over
 	// Histograms of the current second.
-	took, late, logins, resumes *Histogram
-	sent, received              atomic.Int64 // bytes of the current second
+	took, outside, late, logins, resumes *Histogram
+	sent, received                       atomic.Int64 // bytes of the current second
 
 	faults atomic.Pointer[[]time.Time] // when each was injected; replaced under mu
 	pauses pauseLog
@@ -41,8 +46,8 @@ func NewMeter(onSecond func(Second)) *Meter {
 	if onSecond == nil {
 		onSecond = func(Second) {}
 	}
-	return &Meter{onSecond: onSecond, took: NewHistogram(), late: NewHistogram(), logins: NewHistogram(), resumes: NewHistogram(),
-		events: map[eventKey]*eventMeter{}}
+	return &Meter{onSecond: onSecond, took: NewHistogram(), outside: NewHistogram(), late: NewHistogram(), logins: NewHistogram(),
+		resumes: NewHistogram(), events: map[eventKey]*eventMeter{}}
 }
 
 // Start begins the first second. The returned function ends the last one.
@@ -86,6 +91,7 @@ func (m *Meter) finishSecond(end time.Time) {
 	s := m.current
 	s.Faults = m.takeFaultsBefore(end)
 	s.Took = m.took.Take()
+	s.Outside = m.outside.Take()
 	s.Late = m.late.Take()
 	s.Logins = m.logins.Take()
 	s.Resumes = m.resumes.Take()
@@ -144,6 +150,9 @@ func (m *Meter) RecordWelcome(took time.Duration, resumed bool) {
 	}
 }
 
+// RecordCallOutsideStages records the latency of a call that began before or after the stages.
+func (m *Meter) RecordCallOutsideStages(took time.Duration) { m.outside.Add(took) }
+
 // RecordFault records that a fault is injected now. From then on the meter measures how long each player is not served.
 func (m *Meter) RecordFault(text string) {
 	m.mu.Lock()
@@ -160,6 +169,7 @@ func (m *Meter) faultTimes() []time.Time {
 }
 
 // FaultWaits returns for each fault how long players waited for a reply or a push after it: for each player the longest time.
+// A player who has not waited for anything is left out.
 func (m *Meter) FaultWaits() []Bins {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,33 +189,32 @@ func (m *Meter) FaultWaits() []Bins {
 	return out
 }
 
-// NewPlayer returns the measurements of one player. schedule may be nil for a player who does not call Next.
-func (m *Meter) NewPlayer(schedule *Schedule) *Player {
-	p := &Player{meter: m, schedule: schedule}
+// NewPlayer returns the measurements of one player.
+func (m *Meter) NewPlayer() *Player {
+	p := &Player{meter: m}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.players = append(m.players, p)
 	return p
 }
 
-// Player tells one player when to call, and measures its calls. Only one goroutine may call Next. Done may be called from any goroutine.
+// Player tells one player when to call, and measures its calls. It is safe for concurrent use.
 type Player struct {
-	meter    *Meter
-	schedule *Schedule
+	meter *Meter
 
 	mu         sync.Mutex      // not the meter's: after a broadcast all players would queue for that one, and get their next push seconds late
 	faultWaits []time.Duration // by fault
 }
 
-// Next waits until the player's next call is due. It returns false when the stages are over, ctx ends or stop is closed.
-func (p *Player) Next(ctx context.Context, stop <-chan struct{}) (due time.Time, ok bool) {
-	due, ok = p.schedule.nextDueTime()
+// Next waits until the next call of a schedule is due. It returns false when the stages are over, ctx ends or stop is closed.
+func (p *Player) Next(ctx context.Context, stop <-chan struct{}, schedule *Schedule) (due time.Time, ok bool) {
+	due, ok = schedule.nextDueTime()
 	if !ok {
 		return due, false
 	}
 	ok = p.Wait(ctx, stop, due)
-	if !ok && ctx.Err() == nil {
-		p.countUnsentCalls(due)
+	if !ok {
+		p.countUnsentCalls(due, schedule)
 	}
 	return due, ok
 }
@@ -234,49 +243,50 @@ func (p *Player) Wait(ctx context.Context, stop <-chan struct{}, due time.Time) 
 }
 
 // countUnsentCalls counts the calls that were due long ago, but the player was still waiting for earlier replies.
-func (p *Player) countUnsentCalls(due time.Time) {
-	p.meter.mu.Lock()
-	defer p.meter.mu.Unlock()
-	for ok := true; ok && time.Since(due) > unsentAfter; due, ok = p.schedule.nextDueTime() {
-		p.meter.current.countCall(Unsent, "")
+func (p *Player) countUnsentCalls(due time.Time, schedule *Schedule) {
+	for ok := true; ok && time.Since(due) > unsentAfter; due, ok = schedule.nextDueTime() {
+		p.Done(due, Unsent, "")
 	}
 }
 
-// Done counts a call that was due at a time and has just completed, with its code and the node that the player is connected to. Only calls
-// with the code "ok" have a latency: a rejection says nothing about how long players wait.
+// Done counts a call that was due at a time and has just ended, with its code and the node that the player is connected to. Every outcome
+// has a latency: a player who gets an error after 15 s has waited for 15 s.
 func (p *Player) Done(due time.Time, code, node string) {
 	now := time.Now()
 	m := p.meter
-	if code == "ok" {
-		m.took.Add(now.Sub(due))
-		p.recordFaultWait(due, now)
-	}
+	m.took.Add(now.Sub(due))
+	p.recordFaultWait(due, now)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.current.countCall(code, node)
 }
 
-// RecordPush records that a push came now, which the player has expected since due.
-func (p *Player) RecordPush(due time.Time) {
-	if now := time.Now(); !now.Before(due) {
-		p.recordFaultWait(due, now)
+// RecordWait records the end of a wait that is no call of the stages, such as for a login or a push. It counts only for the faults.
+func (p *Player) RecordWait(since time.Time) {
+	if now := time.Now(); !now.Before(since) {
+		p.recordFaultWait(since, now)
 	}
 }
 
-// recordFaultWait records that the player waited. The wait counts for every fault that happened meanwhile, and if there was
-// none, for the last one before. The generator's own pauses do not count.
+// recordFaultWait records that the player waited. The wait counts for every fault that happened meanwhile, for the last one before, and for
+// those that were simultaneous with that one. The generator's own pauses do not count.
 func (p *Player) recordFaultWait(due, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	faults := p.meter.faultTimes()
 	p.faultWaits = append(p.faultWaits, make([]time.Duration, len(faults)-len(p.faultWaits))...)
-	for i := len(faults) - 1; i >= 0; i-- {
-		if faults[i].Before(due) {
-			p.faultWaits[i] = max(p.faultWaits[i], p.meter.pauses.runningTime(due, now))
+	var lastBefore time.Time
+	for i, at := range slices.Backward(faults) {
+		since := at
+		if at.Before(due) {
+			since = due
+			lastBefore = cmp.Or(lastBefore, at)
+		}
+		if lastBefore.Sub(at) > simultaneous {
 			return
 		}
-		p.faultWaits[i] = max(p.faultWaits[i], p.meter.pauses.runningTime(faults[i], now))
+		p.faultWaits[i] = max(p.faultWaits[i], p.meter.pauses.runningTime(since, now), 1) // 0 would mean that it was not measured
 	}
 }

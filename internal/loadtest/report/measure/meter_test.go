@@ -17,9 +17,10 @@ func TestMeter_StallCountsPerCall(t *testing.T) {
 		m := NewMeter(nil)
 		stop := m.Start()
 		begin := time.Now()
-		p := m.NewPlayer(Stages{{10 * time.Second, 100, 100}}.Schedule(begin, 1, rand.New(rand.NewPCG(tier.Seed(t), 1))))
+		p := m.NewPlayer()
+		schedule := Stages{{10 * time.Second, 100, 100}}.Schedule(begin, 1, rand.New(rand.NewPCG(tier.Seed(t), 1)))
 		for {
-			due, ok := p.Next(t.Context(), nil)
+			due, ok := p.Next(t.Context(), nil, schedule)
 			if !ok {
 				break
 			}
@@ -43,18 +44,22 @@ func TestMeter_CountsBacklogAsUnsent(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		end := m.Start()
-		p := m.NewPlayer(Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(tier.Seed(t), 1))))
-		due, _ := p.Next(t.Context(), nil)
+		p := m.NewPlayer()
+		schedule := Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(tier.Seed(t), 1)))
+		due, _ := p.Next(t.Context(), nil, schedule)
 		time.Sleep(21 * time.Second) // the first call waits this long for its reply
 		p.Done(due, "ok", "a")
 		stop := make(chan struct{})
 		close(stop)
-		if _, ok := p.Next(t.Context(), stop); ok {
+		if _, ok := p.Next(t.Context(), stop, schedule); ok {
 			t.Error("Next = true after stop was closed, want false")
 		}
 		end()
 		if n := m.Timeline().Sum().Codes[Unsent]; n < 150 || n > 250 {
 			t.Errorf("%d calls were not sent, want about 200", n)
+		}
+		if took := m.Timeline().Sum().Took.Histogram().Latency(); took.Count < 150 || took.P50 < 5000 {
+			t.Errorf("latency = %v of %d calls, want the waits of the unsent calls, 1 to 21 s", took, took.Count)
 		}
 	})
 }
@@ -64,8 +69,8 @@ func TestMeter_RecordsWaitsAfterFaults(t *testing.T) {
 		m := NewMeter(nil)
 		defer m.Start()()
 
-		p := m.NewPlayer(nil)
-		other := m.NewPlayer(nil)
+		p := m.NewPlayer()
+		other := m.NewPlayer()
 		before := time.Now()
 		time.Sleep(time.Second)
 		m.RecordFault("stop a")
@@ -82,6 +87,37 @@ func TestMeter_RecordsWaitsAfterFaults(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Two nodes freeze together, and a later call fails. Its wait counts for the latency and for both faults, but not for an earlier one.
+func TestMeter_FailedCallCountsWithItsWait(t *testing.T) {
+	for _, code := range []string{"unknown", "unavailable", "too_late"} {
+		tier.InFakeTime(t, func(t *testing.T) {
+			m := NewMeter(nil)
+			stop := m.Start()
+			m.RecordFault("start c")
+			time.Sleep(time.Second)
+			m.RecordFault("stop a")
+			time.Sleep(time.Millisecond)
+			m.RecordFault("stop b")
+			time.Sleep(time.Second)
+
+			due := time.Now()
+			time.Sleep(15 * time.Second)
+			m.NewPlayer().Done(due, code, "")
+			stop()
+
+			waits := m.FaultWaits()
+			if len(waits[0]) > 0 {
+				t.Errorf("%s: waits after the first fault = %v, want none", code, waits[0])
+			}
+			for name, got := range map[string]Bins{"latency": m.Timeline().Sum().Took, "stop a": waits[1], "stop b": waits[2]} {
+				if l := got.Histogram().Latency(); l.Count != 1 || l.Max < 15_000 {
+					t.Errorf("%s: %s = %v, want one wait of 15 s", code, name, l)
+				}
+			}
+		})
+	}
 }
 
 // TestMeter_FaultInCorrectSecond: the meter is busy with second 0 until 2.5 s, so the fault comes before the end of second 1.
@@ -122,8 +158,8 @@ func TestMerge(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			due := time.Now().Add(-time.Duration(r.ExpFloat64() * float64(20*time.Millisecond)))
 			node := string(rune('a' + i%3))
-			one.NewPlayer(nil).Done(due, "ok", node)
-			both[i%2].NewPlayer(nil).Done(due, "ok", node)
+			one.NewPlayer().Done(due, "ok", node)
+			both[i%2].NewPlayer().Done(due, "ok", node)
 		}
 
 		for _, stop := range stops {

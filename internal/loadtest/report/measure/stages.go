@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,6 +51,11 @@ func (s Stages) Length() (d time.Duration) {
 		d += g.For
 	}
 	return d
+}
+
+// HasCalls reports whether a stage has a rate above 0.
+func (s Stages) HasCalls() bool {
+	return slices.ContainsFunc(s, func(g Stage) bool { return g.From > 0 || g.To > 0 })
 }
 
 // Scale multiplies all rates. Use it to give each of several processes its share of the calls.
