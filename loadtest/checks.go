@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/admin"
 	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
@@ -29,12 +30,17 @@ type verifyKey struct{}
 // Check records the result of a custom assertion, and returns hasPassed. A failure fails the run, and the report shows the first five
 // messages. The player continues. Use few names, such as "bids rise", and put the values into the message.
 func (p *Player) Check(name string, hasPassed bool, format string, args ...any) bool {
-	name = p.run.countCheck(name, hasPassed)
-	if !hasPassed {
-		p.Fail(name, format, args...)
+	if hasPassed {
+		p.run.countCheck(report.Check{Name: name, Passed: 1})
+	} else {
+		p.Fail(p.run.countCheck(report.Check{Name: name, Failed: 1}), format, args...)
 	}
 	return hasPassed
 }
+
+// Skip records that the player could not make a [Player.Check] of this name, for example because a call has failed. The verdict says how
+// often that happened. A check that was always skipped fails the run.
+func (p *Player) Skip(name string) { p.run.countCheck(report.Check{Name: name, Unknown: 1}) }
 
 // Fail fails the run like a Check, for a failure that has no passes to count. The player continues.
 func (p *Player) Fail(name, format string, args ...any) {
@@ -44,6 +50,9 @@ func (p *Player) Fail(name, format string, args ...any) {
 // Verify checks the cluster's state: it makes a read-only call, and compares the reply with want. want is encoded like a payload. Extra
 // keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed. Its calls do not
 // count for --max-p99.
+//
+// The run also fails if the result is unknown: the call has failed, or the reply differs after one of the player's calls has timed out,
+// which the server may have executed. The report does not count that as wrong.
 //
 // --save-checks FILE writes the calls of Verify to a file, and "load verify FILE" repeats them later, for example after a restore. The
 // player is in no room then.
@@ -63,23 +72,33 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 
 	gameName, _, _ := strings.Cut(topic, ":")
 	name := "verify " + gameName + " " + event
+	unknown := func(kind check.Kind, err error) error {
+		p.run.countCheck(report.Check{Name: name, Unknown: 1})
+		p.Fail(string(kind), "%v", err)
+		return reportedError{err}
+	}
+
 	for end := time.Now().Add(verifyTimeout); ; {
 		answer, err := p.Call(context.WithValue(ctx, verifyKey{}, true), topic, event, payload)
 		if err != nil {
-			p.Check(name, false, "%v", err)
-			return reportedError{err}
+			return unknown(check.ResultUnread, err)
 		}
 
 		got, err := encodeAsJSON(answer)
-		isMatch := err == nil && containsValue(decodeJSON(got), decodeJSON(expected.Want))
-		if !isMatch && time.Now().Before(end) && wait.Sleep(ctx, verifyEvery) {
+		if err == nil && containsValue(decodeJSON(got), decodeJSON(expected.Want)) {
+			p.Check(name, true, "")
+			return nil
+		}
+		if time.Now().Before(end) && wait.Sleep(ctx, verifyEvery) {
 			continue
 		}
 
-		if p.Check(name, isMatch, "%s %s returned %s, want %s", topic, event, got, expected.Want) {
-			return nil
+		err = fmt.Errorf("%s %s returned %s, want %s", topic, event, got, expected.Want)
+		if n := p.callsInDoubt.Load(); n > 0 {
+			return unknown(check.ResultInDoubt, fmt.Errorf("%w, after %s with an unknown outcome", err, admin.Plural(int(n), "call")))
 		}
-		return reportedError{fmt.Errorf("%s %s returned %s, want %s", topic, event, got, expected.Want)}
+		p.Check(name, false, "%v", err)
+		return reportedError{err}
 	}
 }
 

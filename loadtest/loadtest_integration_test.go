@@ -61,7 +61,7 @@ func TestScenario_FailureNeverPasses(t *testing.T) {
 	}{
 		"healthy":      {func(c ctx, p *loadtest.Player) { p.Call(c, "counter:", "add", up) }, 0, "call counter add"},
 		"healthy cast": {func(c ctx, p *loadtest.Player) { p.Cast(c, "counter:", "add", up) }, 0, "cast counter add"},
-		"allowed":      {func(c ctx, p *loadtest.Player) { p.Call(c, "counter:", "add", down, protocol.CodeInvalid) }, 0, "exact"},
+		"allowed":      {func(c ctx, p *loadtest.Player) { p.Call(c, "counter:", "add", down, protocol.CodeInvalid) }, 0, "PASSED"},
 		"refused":      {func(c ctx, p *loadtest.Player) { p.Call(c, "counter:", "add", down) }, 1, "want no negative number"},
 		"refused cast": {func(c ctx, p *loadtest.Player) { p.Cast(c, "counter:", "add", down) }, 1, "call_refused"},
 		"no event":     {func(c ctx, p *loadtest.Player) { p.Cast(c, "counter:", "sub", up) }, 1, "no such event"},

@@ -37,6 +37,7 @@ type Player struct {
 	meter                  *measure.Player
 	arrival                *turn // when the player is due; nil without MeasuresArrivals
 	leaveSetup, leaveTurns func()
+	callsInDoubt           atomic.Int64 // calls that have failed, although the server may have executed them
 	hasLooped              atomic.Bool
 
 	loginMu sync.Mutex // held during a login
@@ -239,6 +240,9 @@ func (p *Player) startCall(
 			p.run.crowd.Meter.RecordCallOutsideStages(sample.Took)
 		}
 
+		if sample.Code == check.Unknown || sample.Code == string(protocol.CodeSessionLost) || sample.Code == string(protocol.CodeUnavailable) {
+			p.callsInDoubt.Add(1)
+		}
 		if sample.IsFailed && !report.IsError(sample.Code) {
 			return nil, p.reportRefusal(topic, err)
 		}

@@ -36,7 +36,8 @@ type run struct {
 
 	inSetup, inTurns, running sync.WaitGroup // count the players in each phase
 	playing                   atomic.Int64   // players whose Play has begun
-	failed                    atomic.Int64   // players whose Play has returned an error
+	returned                  atomic.Int64   // … has returned
+	failed                    atomic.Int64   // … has returned an error before the final checks, or was stuck in the end
 	hasLoops                  atomic.Bool    // a player has called Turns
 	calls                     callTracker
 
@@ -187,7 +188,9 @@ func (r *run) startPlayersOnSchedule(players []*Player) {
 func (r *run) awaitFinalChecks() {
 	close(r.over)
 	if !awaitGroup(r.ctx, &r.running, crowd.FinishTimeout) {
-		r.addViolation(check.Stalled, "not all players had finished %v after their last turn", crowd.FinishTimeout)
+		stuck := r.playing.Load() - r.returned.Load()
+		r.failed.Add(stuck)
+		r.addViolation(check.Stalled, "%d players had not finished %v after the last turn", stuck, crowd.FinishTimeout)
 		return
 	}
 
@@ -215,11 +218,12 @@ func (r *run) startPlayer(p *Player) {
 	r.inTurns.Add(1)
 	r.running.Go(func() {
 		err := r.playCatchingPanic(ctx, p)
+		r.returned.Add(1)
 		if _, isReported := errors.AsType[reportedError](err); err != nil && !isReported {
 			p.reportReturnedError(err)
 		}
 
-		if err != nil {
+		if err != nil && r.phase() != inFinalChecks {
 			r.failed.Add(1)
 		}
 
@@ -267,11 +271,12 @@ func (r *run) addViolation(kind check.Kind, format string, args ...any) {
 	r.findings.Add(kind, format, args...)
 }
 
-// countCheck counts the outcome of a check, and returns the name that it has in the report.
-func (r *run) countCheck(name string, hasPassed bool) string {
+// countCheck adds the outcome of a check, and returns the name that it has in the report.
+func (r *run) countCheck(outcome report.Check) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	name := outcome.Name
 	if r.checks[name] == nil && len(r.checks) >= maxCheckNames {
 		name = "others"
 	}
@@ -279,11 +284,10 @@ func (r *run) countCheck(name string, hasPassed bool) string {
 		r.checks[name] = &report.Check{Name: name}
 	}
 
-	if hasPassed {
-		r.checks[name].Passed++
-	} else {
-		r.checks[name].Failed++
-	}
+	sum := r.checks[name]
+	sum.Passed += outcome.Passed
+	sum.Failed += outcome.Failed
+	sum.Unknown += outcome.Unknown
 	return name
 }
 
@@ -293,6 +297,7 @@ func (r *run) buildReport() *report.Report {
 
 	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
 	result.Players = int(r.playing.Load()) // with MeasuresArrivals, the stages may have fewer arrivals than there are players
+	result.Unfinished = r.failed.Load()
 	result.HasTurns = r.hasLoops.Load() && r.crowd.Load.Stages.HasCalls()
 	result.Expectations = r.expectations
 	for _, c := range r.checks {

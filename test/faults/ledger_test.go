@@ -137,6 +137,6 @@ func (t *teller) record(o Operation, err error) {
 func (t *teller) readLastBalance(ctx context.Context) {
 	t.durableOnly = false
 	if err := errors.Join(t.Login(ctx, client.Options{}), t.operate(ctx, 0, "")); err != nil {
-		t.Fail(string(check.CallUnanswered), "the last balance: %v", err)
+		t.Fail(string(check.BalanceUnread), "the last balance: %v", err)
 	}
 }

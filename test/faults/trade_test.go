@@ -82,7 +82,7 @@ func (t *trade) insist(ctx context.Context, v *loadtest.Player, event string, op
 
 // audit compares a balance with the acknowledged operations.
 func (t *trade) audit(ctx context.Context, v *loadtest.Player) {
-	kind, due := check.CallUnanswered, t.due[v.Number].Load()
+	kind, due := check.BalanceUnread, t.due[v.Number].Load()
 	err := wait.Poll(ctx, arrivalLimit, func() error {
 		has, err := balanceOf(v.Call(ctx, "bank:", "balance", nil))
 		if err != nil || has == due {

@@ -78,7 +78,7 @@ func JudgeBank(r *BankRecord) []Violation {
 
 		switch {
 		case s.Problem != "":
-			f.Add(CallUnanswered, "%s: balance: %s", s.Name, s.Problem)
+			f.Add(BalanceUnread, "%s: %s", s.Name, s.Problem)
 		case s.Balance < expected:
 			f.Add(MoneyLost, "%s has %d, want %d from %d acknowledged deposits; %s",
 				s.Name, s.Balance, expected, len(s.Deposits), s.describeLastCorrectBalance())

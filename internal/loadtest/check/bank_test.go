@@ -28,7 +28,7 @@ func TestJudgeBank(t *testing.T) {
 		{"in doubt, done twice", func(r *BankRecord) { r.Savers[1].InDoubt = &Deposit{ID: "d2", Amount: 3}; r.Savers[1].Balance = 7 },
 			[]Kind{CallUnanswered, MoneyExtra}},
 		{"refused", func(r *BankRecord) { r.Savers[1].Refused = "d2: conflict" }, []Kind{CallRefused}},
-		{"no balance", func(r *BankRecord) { r.Savers[1].Problem = "unavailable" }, []Kind{CallUnanswered}},
+		{"no balance", func(r *BankRecord) { r.Savers[1].Problem = "unavailable" }, []Kind{BalanceUnread}},
 		{"a session lost", func(r *BankRecord) {
 			r.Calm = true
 			r.Savers[0].Sessions = 2

@@ -67,11 +67,16 @@ func JudgeShow(r *ShowRecord) ShowVerdict {
 	}
 
 	contenders := j.contenders()
+	j.areWinnersKnown = !slices.ContainsFunc(contenders, j.hasUnknownPlace)
 	if r.Show.IsForPoints {
 		j.keepBestPlayers(contenders)
 	}
 
-	j.checkWinnersAndBalances(contenders)
+	if j.areWinnersKnown {
+		j.checkWinnersAndBalances(contenders)
+	} else {
+		j.Add(WinnersUnknown, "the winners and the accounts were not checked, because they depend on a status that could not be read")
+	}
 	j.checkExport()
 	j.checkFairness()
 	j.checkCheating()
@@ -90,6 +95,8 @@ type showJudge struct {
 	closeTimes  map[int]time.Time // when each question closes
 	excused     int64
 	notJudged   map[string]int64
+
+	areWinnersKnown bool // the record shows who should have won
 }
 
 // playerState is what one bot saw during the show, together with what the checker has concluded about that bot.
@@ -200,8 +207,9 @@ func (j *showJudge) collectVerdicts(p *playerState) {
 			j.checkRevisedVerdicts(p, q, told)
 		}
 	}
-	for q := 1; q <= len(j.results) && unexplained > 0; q++ {
-		if len(p.verdicts[q]) == 0 && !p.isExcused[q] {
+	for q := 1; q <= len(j.results); q++ {
+		mayBeExcused := unexplained > 0 || !p.HasStatus && j.hasUncounted(q)
+		if mayBeExcused && len(p.verdicts[q]) == 0 && !p.isExcused[q] {
 			p.isExcused[q] = true
 			unexplained--
 		}
@@ -379,6 +387,12 @@ func (j *showJudge) recordQuestionCloseTimes(b *BotRecord) {
 	}
 }
 
+// hasUnknownPlace reports whether a player may have won or not, as far as the record shows. In an elimination show the verdicts decide
+// that without the status, unless one is missing. The record has no verdicts of cheaters.
+func (j *showJudge) hasUnknownPlace(p *playerState) bool {
+	return !p.HasStatus && (j.Show.IsForPoints || p.verdicts == nil || j.HasPowerCut || slices.Contains(p.isExcused, true))
+}
+
 // keepBestPlayers keeps only the players who must win a show with points.
 func (j *showJudge) keepBestPlayers(contenders []*playerState) {
 	contenders = slices.DeleteFunc(slices.Clone(contenders), func(p *playerState) bool { return p.RemovedAfter > 0 })
@@ -454,7 +468,7 @@ func (j *showJudge) checkBalances(contenders []*playerState, share int64) {
 		}
 		switch {
 		case !p.HasBalance:
-			j.Add(CallUnanswered, "%s: the balance could not be read", p.Name)
+			j.Add(BalanceUnread, "%s", p.Name)
 		case p.Balance < expected:
 			j.Add(MoneyLost, "%s has a balance of %d, want %d", p.Name, p.Balance, expected)
 		case p.Balance > expected:

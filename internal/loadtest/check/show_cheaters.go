@@ -150,7 +150,7 @@ func (j *showJudge) maySurvive(c *CheaterRecord, q int) bool {
 func (j *showJudge) contenders() []*playerState {
 	all := slices.Clone(j.players)
 	for _, c := range j.Cheaters {
-		rec := &BotRecord{Name: c.Name, Excused: c.Excused, Balance: c.Balance, HasBalance: c.Problem == ""}
+		rec := &BotRecord{Name: c.Name, Excused: c.Excused, Balance: c.Balance, HasBalance: c.Problem == "", HasStatus: c.Problem == ""}
 		if c.Role == roleWinner || c.Role == rolePlaced {
 			rec.Points = c.Points
 		}

@@ -21,7 +21,7 @@ func (j *showJudge) checkExport() {
 		return
 	}
 	if j.Export.Problem != "" {
-		j.Add(CallUnanswered, "the export could not be read: %s", j.Export.Problem)
+		j.Add(ExportUnread, "%s", j.Export.Problem)
 		return
 	}
 

@@ -76,7 +76,7 @@ func (j *showJudge) checkFairness() {
 			j.excused++
 		}
 		if !p.HasStatus {
-			j.Add(CallUnanswered, "%s: the status could not be read", p.Name)
+			j.Add(StatusUnread, "%s", p.Name)
 		}
 
 		switch {
@@ -174,7 +174,7 @@ func (j *showJudge) checkPoints(p *playerState) {
 		j.Add(WrongedPoints, "%s has %d points, the player's own times give at least %.0f: %s", p.Name, p.Points, least, reason)
 	case points < least:
 		j.notJudged[checkPoints]++
-	case p.isAlive:
+	case p.isAlive && j.areWinnersKnown:
 		j.checkPrize(p)
 	}
 }

@@ -85,6 +85,11 @@ func TestJudgeShow_Fairness(t *testing.T) {
 	excused := fate{turn: unseen, isExcused: true}
 	out := func(fates ...fate) *ShowRecord { return showOfOne("", 0, fates...) }
 	score := func(points int64, fates ...fate) *ShowRecord { return showOfOne(trivia.Points, points, fates...) }
+	unread := func(r *ShowRecord) *ShowRecord {
+		ann := r.Bots[0]
+		ann.HasStatus, ann.Role, ann.Points = false, "", 0
+		return r
+	}
 
 	for _, c := range []struct {
 		name      string
@@ -123,6 +128,7 @@ func TestJudgeShow_Fairness(t *testing.T) {
 		{"fewer than its lag explains", score(800, counted(lagged(pressed(0, 2*s), s))), []Kind{WrongedPoints}, ""},
 		{"one of two questions unseen", score(900, counted(pressed(0, 2*s)), fate{turn: unseen}), []Kind{WrongedPoints}, ""},
 		{"excused, which costs points", score(0, excused), []Kind{WrongedPoints}, ""},
+		{"the points could not be read", unread(score(900, counted(pressed(0, 2*s)))), []Kind{StatusUnread, WinnersUnknown}, ""},
 		{"points for a wrong answer", score(900, counted(pressed(1, 2*s))), []Kind{Unearned}, ""},
 	} {
 		verdict := JudgeShow(c.record)

@@ -182,8 +182,8 @@ func TestJudgeShow(t *testing.T) {
 		{"not paid", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 0 }, []Kind{MoneyLost, WrongedPrize}},
 		{"paid twice", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 100 }, []Kind{MoneyExtra}},
 		{"a loser is paid", func(_, cid, _ *BotRecord, _ *ShowRecord) { cid.Balance = 50 }, []Kind{MoneyExtra}},
-		{"no status", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.HasStatus = false }, []Kind{CallUnanswered}},
-		{"no balance", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.HasBalance = false }, []Kind{CallUnanswered}},
+		{"no status", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.HasStatus = false }, []Kind{StatusUnread}},
+		{"no balance", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.HasBalance = false }, []Kind{BalanceUnread}},
 		{"an acknowledged answer was not counted", func(_, _, eve *BotRecord, _ *ShowRecord) {
 			eve.Answers = append(eve.Answers, Answer{Q: 1, Choice: 0, Code: "ok", GotQ: 1, Got: 0})
 		}, []Kind{CountLost}},

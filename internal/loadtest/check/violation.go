@@ -48,13 +48,21 @@ const (
 	WrongedPrize    Kind = "wronged_prize"    // … has earned a share of the prize, and got none
 	Unearned        Kind = "unearned"         // a wrong, late or missing answer kept a player in, or gave points
 
+	BalanceUnread  Kind = "balance_unread"  // an account could not be read
+	StatusUnread   Kind = "status_unread"   // a player's role and points could not be read
+	ExportUnread   Kind = "export_unread"   // the export of a show could not be read
+	ResultUnread   Kind = "result_unread"   // the call of Verify failed
+	ResultInDoubt  Kind = "result_in_doubt" // Verify found a difference, which a call with an unknown outcome may explain
+	WinnersUnknown Kind = "winners_unknown" // nobody can tell who should have won, because a status could not be read
+
 	ClockStopped        Kind = "clock_stopped"         // a deadline was extended more than faults and lag explain
 	HeldOpen            Kind = "held_open"             // a question took longer than faults and lag explain
 	ExcusedWithoutFault Kind = "excused_without_fault" // a result leaves players out although no fault was injected
 	CheaterGained       Kind = "cheater_gained"        // a cheater got a life, points or a prize beyond the documented limits
 )
 
-// Class groups the kinds by their effect: something was lost, duplicated or wrong, a player was treated unfairly, or the scenario failed.
+// Class groups the kinds by their effect: something was lost, duplicated or wrong, a player was treated unfairly, something could not be
+// checked, or the scenario failed.
 type Class uint8
 
 // The classes.
@@ -64,14 +72,17 @@ const (
 	Doubled
 	Wrong
 	Wronged
+	Unchecked
 )
 
 // Class returns the class that this kind of violation belongs to, such as Lost or Doubled.
 func (k Kind) Class() Class {
 	switch k {
-	case LoginFailed, ScenarioFailed, NodeDied, Stalled, SlowRecovery, SlowResume:
+	case LoginFailed, ScenarioFailed, NodeDied, Stalled, SlowRecovery, SlowResume, CallRefused:
 		return Failed
-	case SessionLost, CallUnanswered, CountLost, VerdictLost, MoneyLost, StreamGap, SayLost:
+	case CallUnanswered, BalanceUnread, StatusUnread, ExportUnread, ResultUnread, ResultInDoubt, WinnersUnknown:
+		return Unchecked
+	case SessionLost, CountLost, VerdictLost, MoneyLost, StreamGap, SayLost:
 		return Lost
 	case CountExtra, VerdictDoubled, MoneyExtra, StreamDoubled, SayDoubled:
 		return Doubled

@@ -43,6 +43,9 @@ func readReport(file string) (*report.Report, error) {
 	if r.Version != report.Version {
 		return nil, fmt.Errorf("compare: %s has version %d, this program reads version %d", file, r.Version, report.Version)
 	}
+	if r.Error != "" {
+		return nil, fmt.Errorf("compare: the test of %s could not run: %s", file, r.Error)
+	}
 	return &r, nil
 }
 
@@ -58,6 +61,7 @@ func printComparison(w io.Writer, a, b *report.Report) error {
 	}
 	row("", "before", "after", "change")
 	row("scenario", a.Scenario, b.Scenario, "")
+	row("verdict", a.Outcome(), b.Outcome(), "")
 	count("players", float64(a.Players), float64(b.Players))
 	count("nodes", float64(a.Nodes), float64(b.Nodes))
 	count("calls a second", a.PerSecond, b.PerSecond)
@@ -69,6 +73,7 @@ func printComparison(w io.Writer, a, b *report.Report) error {
 	count("lost", float64(a.Lost), float64(b.Lost))
 	count("doubled", float64(a.Doubled), float64(b.Doubled))
 	count("wrong", float64(a.Wrong), float64(b.Wrong))
+	count("unchecked", float64(a.Unchecked), float64(b.Unchecked))
 	return t.Flush()
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"gamed/internal/base/address"
 	"gamed/internal/base/logging"
+	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/loadtest/crowd"
@@ -171,12 +172,12 @@ func (o *options) playAndReport(ctx context.Context, commandLine []string, stop 
 	defer func() { err = errors.Join(err, o.nodes.close()) }()
 
 	if err := o.nodes.findOrStartNodes(ctx, &site); err != nil {
-		return err
+		return o.reportError(err)
 	}
 
 	if o.scenario.Prepare != nil {
 		if err := o.scenario.Prepare(ctx, &site); err != nil {
-			return err
+			return o.reportError(err)
 		}
 	}
 
@@ -185,7 +186,7 @@ func (o *options) playAndReport(ctx context.Context, commandLine []string, stop 
 		err = o.scenario.Done(r)
 	}
 	if err != nil {
-		return err
+		return o.reportError(err)
 	}
 
 	r.Scenario = o.scenario.Name
@@ -207,6 +208,12 @@ func (o *options) playAndReport(ctx context.Context, commandLine []string, stop 
 		return errBroken
 	}
 	return nil
+}
+
+// reportError writes the report of a test that could not run, and returns err. Otherwise the page of an earlier run would still say PASSED.
+func (o *options) reportError(err error) error {
+	r := &report.Report{Version: report.Version, Scenario: o.scenario.Name, Error: err.Error(), Violations: []check.Violation{}}
+	return errors.Join(err, o.writeReport(r))
 }
 
 // writeReport writes the report: text for people, or JSON for programs and the text beside it.

@@ -24,6 +24,24 @@ func TestCompare(t *testing.T) {
 	}
 }
 
+func TestCompare_ReadsReportOfPredecessor(t *testing.T) {
+	old, err := readReport("testdata/report-0.4.0.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var b strings.Builder
+	if err := printComparison(&b, old, &report.Report{Scenario: "bank", Unchecked: 3}); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(strings.Fields(b.String()), " ")
+	for _, want := range []string{"verdict PASSED FAILED", "players 3 0", "unchecked 0 3"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in\n%s", want, b.String())
+		}
+	}
+}
+
 func TestProgress(t *testing.T) {
 	var b strings.Builder
 	p := &progressPrinter{out: &b, isEnabled: true, seconds: 124}

@@ -62,6 +62,9 @@ func readExpectations(file string) (players []string, byPlayer map[string][]repo
 	return players, byPlayer, nil
 }
 
+// savedCheck is the name under which the report counts the lines of a file that were not verified.
+const savedCheck = "further saved checks"
+
 // newVerifyScenario returns the scenario that repeats the checks of an earlier run.
 func newVerifyScenario() Scenario {
 	var names []string
@@ -74,9 +77,12 @@ func newVerifyScenario() Scenario {
 			return errors.New("the file has no checks of this player: give the tokens of the run that wrote it")
 		}
 
-		for _, e := range byPlayer[p.Name] {
+		for i, e := range byPlayer[p.Name] {
 			payload := client.Payload(wire.AppendTaggedJSON(nil, e.Payload))
 			if err := p.Verify(ctx, e.Topic, e.Event, payload, client.Payload(wire.AppendTaggedJSON(nil, e.Want))); err != nil {
+				for range byPlayer[p.Name][i+1:] { // each could take as long to fail
+					p.Skip(savedCheck)
+				}
 				return err
 			}
 		}
@@ -88,6 +94,10 @@ func newVerifyScenario() Scenario {
 		Read: func(file string) (players int, err error) {
 			names, byPlayer, err = readExpectations(file)
 			return len(names), err
+		},
+		Done: func(r *report.Report) error {
+			r.Unfinished += int64(len(names) - r.Players) // --players has left them out
+			return nil
 		},
 		Play: func(ctx context.Context, site crowd.Site) (*report.Report, error) {
 			if site.FirstPlayer()+site.Players > len(names) {

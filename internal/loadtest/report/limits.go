@@ -57,7 +57,7 @@ func (r *Report) CheckLimits(l Limits) {
 	for _, v := range r.Violations {
 		tolerated = tolerated && v.Kind.Class() == check.Lost
 	}
-	r.OK = len(r.Exceeded) == 0 && (len(r.Violations) == 0 || tolerated)
+	r.OK = len(r.Exceeded) == 0 && !r.isInterruptedShow() && (len(r.Violations) == 0 || tolerated)
 }
 
 func (r *Report) addExceeded(format string, args ...any) {
@@ -82,6 +82,12 @@ func (r *Report) checkLatency(limit time.Duration) {
 
 // checkSamples fails a run that has tested nothing, such as one whose players wait for a push that never comes.
 func (r *Report) checkSamples() {
+	for _, c := range r.Checks {
+		if c.Passed+c.Failed == 0 && len(r.Violations) == 0 {
+			r.addExceeded("the check %q has no samples, because it was always skipped", c.Name)
+		}
+	}
+
 	hasTimings := slices.ContainsFunc(r.Events, func(e Event) bool { return e.Kind == measure.Timing })
 	switch {
 	case r.Calls > 0, r.Interrupted, len(r.Violations) > 0, len(r.Exceeded) > 0:

@@ -23,6 +23,7 @@ type Report struct {
 	Scenario    string  `json:"scenario"`
 	OK          bool    `json:"ok"`
 	Interrupted bool    `json:"interrupted,omitempty"` // the test was ended early
+	Error       string  `json:"error,omitempty"`       // why the test could not run. Nothing was measured then
 	Seed        uint64  `json:"seed"`
 	Nodes       int     `json:"nodes"`
 	Players     int     `json:"players"`
@@ -82,7 +83,9 @@ type Report struct {
 	Lost       int64             `json:"lost"`
 	Doubled    int64             `json:"doubled"`
 	Wrong      int64             `json:"wrong"`
-	Wronged    int64             `json:"wronged"` // players of a show who lost a life, points or a prize that they had earned
+	Wronged    int64             `json:"wronged"`                      // players of a show who lost a life, points or a prize that they had earned
+	Unchecked  int64             `json:"unchecked"`                    // violations that leave a result unknown, such as an account that could not be read
+	Unfinished int64             `json:"unfinished_players,omitempty"` // players who did not reach their final checks
 	Violations []check.Violation `json:"violations"`
 	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were exceeded, see [Limits]
 	LogErrors  int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
@@ -98,11 +101,12 @@ type Event struct {
 	Latency       measure.Latency `json:"latency"`
 }
 
-// Check says how often a check of the scenario passed and failed. Each failure is also a violation.
+// Check says how often a check of the scenario passed, failed, or could not be made. Each failure is also a violation.
 type Check struct {
-	Name   string `json:"name"`
-	Passed int64  `json:"passed"`
-	Failed int64  `json:"failed"`
+	Name    string `json:"name"`
+	Passed  int64  `json:"passed"`
+	Failed  int64  `json:"failed"`
+	Unknown int64  `json:"unknown"`
 }
 
 // Expectation is a call and the reply that it must get. Payload and Want are JSON.
@@ -133,6 +137,7 @@ func (r *Report) AddChecks(checks ...Check) {
 		}
 		r.Checks[i].Passed += c.Passed
 		r.Checks[i].Failed += c.Failed
+		r.Checks[i].Unknown += c.Unknown
 	}
 }
 
@@ -285,6 +290,7 @@ func (r *Report) AddViolations(list ...check.Violation) {
 	r.Lost = check.Sum(r.Violations, check.Lost)
 	r.Doubled = check.Sum(r.Violations, check.Doubled)
 	r.Wrong = check.Sum(r.Violations, check.Wrong)
+	r.Unchecked = check.Sum(r.Violations, check.Unchecked)
 	r.Wronged = check.Sum(r.Violations, check.Wronged)
 }
 
@@ -327,6 +333,7 @@ func (r *Report) Add(other *Report) {
 	r.AddViolations(other.Violations...)
 	r.AddChecks(other.Checks...)
 	r.Players += other.Players
+	r.Unfinished += other.Unfinished
 	r.HasTurns = r.HasTurns || other.HasTurns
 	r.LoginsPerSecond += other.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {

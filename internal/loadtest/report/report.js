@@ -147,7 +147,7 @@ if (report.events) {
 }
 if (report.checks) {
   document.getElementById('checks').hidden = false;
-  table(document.querySelector('#checks table'), [['check', 'passed', 'failed'], ...report.checks.map(c => [c.name, count(c.passed), count(c.failed)])]);
+  table(document.querySelector('#checks table'), [['check', 'passed', 'failed', 'unknown'], ...report.checks.map(c => [c.name, count(c.passed), count(c.failed), count(c.unknown)])]);
 }
 if (marks.length) {
   document.getElementById('faults').hidden = false;

@@ -65,7 +65,8 @@ func TestReport_UnfairnessFailsShow(t *testing.T) {
 		t.Fatalf("OK = %v, write error = %v, want false and nil", r.OK, err)
 	}
 
-	for _, want := range []string{"FAILED: 2 players unfairly lost a life, points or a prize. 5 timing checks were skipped",
+	for _, want := range []string{"FAILED: 2 players unfairly lost a life, points or a prize. Not checked: ",
+		"lives in 4 cases, because the load generator ran late",
 		"4 checks of players' lives", "excused    3 players",
 		"0.0, 6.2 s; the questions took 0.3, 6.5 s longer", `"wronged": 2`, `"stoppage_ms": 6200`} {
 		if !strings.Contains(text.String(), want) {

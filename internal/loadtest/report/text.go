@@ -22,6 +22,19 @@ func (r *Report) WriteText(w io.Writer) error {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-10s %s\n", name, fmt.Sprintf(format, args...))
 	}
+	if r.Error == "" {
+		r.writeResults(line)
+	}
+
+	line("verdict", "%s", r.Verdict())
+	if _, err := io.WriteString(w, b.String()); err != nil {
+		return fmt.Errorf("write report: %w", err)
+	}
+	return nil
+}
+
+// writeResults writes all lines above the verdict.
+func (r *Report) writeResults(line func(name, format string, args ...any)) {
 	line(r.Scenario, "%s players, %s, %.0f s, seed %d", formatCount(int64(r.Players)), admin.Plural(r.Nodes, "node"), r.Seconds, r.Seed)
 	if r.Generators > 0 {
 		line("generators", "%d processes", r.Generators)
@@ -39,7 +52,11 @@ func (r *Report) WriteText(w io.Writer) error {
 	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
 	r.writeEvents(line)
 	for _, c := range r.Checks {
-		line("check", "%s: %s passed, %s failed", c.Name, formatCount(c.Passed), formatCount(c.Failed))
+		unknown := ""
+		if c.Unknown > 0 {
+			unknown = ", " + formatCount(c.Unknown) + " unknown"
+		}
+		line("check", "%s: %s passed, %s failed%s", c.Name, formatCount(c.Passed), formatCount(c.Failed), unknown)
 	}
 
 	r.writeScenarioDetails(line)
@@ -80,12 +97,6 @@ func (r *Report) WriteText(w io.Writer) error {
 	for _, limit := range r.Exceeded {
 		line("LIMIT", "%s", limit)
 	}
-
-	line("verdict", "%s", r.Verdict())
-	if _, err := io.WriteString(w, b.String()); err != nil {
-		return fmt.Errorf("write report: %w", err)
-	}
-	return nil
 }
 
 // describeWaits says how long the players waited. Those who made no call did not wait, but that does not show that they were served.
@@ -99,66 +110,6 @@ func (o Outage) describeWaits(players int) string {
 		text += "; " + formatCount(silent) + " made no call after it"
 	}
 	return text
-}
-
-// Verdict is the result in plain words. It begins with PASSED, FAILED or INTERRUPTED.
-func (r *Report) Verdict() string {
-	var text string
-	switch {
-	case len(r.Violations) > 0 && !r.OK:
-		text = "FAILED: " + r.describeViolations()
-	case r.Interrupted && r.Scenario == "show":
-		return "INTERRUPTED: a show can only be checked at its end."
-	case len(r.Exceeded) > 0:
-		text = "FAILED: " + strings.Join(r.Exceeded, "; ")
-		if r.TooSlow == "" && r.ExplainPause() != "" {
-			text += ". The load generator stood still, which may be the cause"
-		}
-	case len(r.Violations) > 0:
-		text = "PASSED within --max-lost: " + r.describeViolations()
-	case r.Interrupted:
-		text = "INTERRUPTED: exact until then. Nothing was lost, duplicated or wrong"
-	default:
-		text = "PASSED: the results are exact. Nothing was lost, duplicated or wrong"
-	}
-
-	var skipped int64
-	for _, n := range r.NotJudged {
-		skipped += n
-	}
-	if skipped > 0 {
-		text += ". " + formatCount(skipped) + " timing checks were skipped, because the load generator ran late"
-	}
-
-	switch r.TooSlow {
-	case GeneratorTooSlow:
-		text += ". The cluster's speed was not measured, because the load generator was too slow"
-	case ClusterTooSlow:
-		text += ". The cluster was too slow for this load"
-	}
-	return text + "."
-}
-
-// describeViolations counts the violations by their effect. There must be at least one.
-func (r *Report) describeViolations() string {
-	var parts []string
-	add := func(n int64, noun, effect string) {
-		if n > 1 {
-			noun += "s"
-		}
-		if n > 0 {
-			parts = append(parts, formatCount(n)+" "+noun+" "+effect)
-		}
-	}
-	add(r.Lost, "result", "lost")
-	add(r.Doubled, "result", "duplicated")
-	add(r.Wrong, "result", "wrong")
-	add(r.Wronged, "player", "unfairly lost a life, points or a prize")
-
-	if len(parts) == 0 {
-		return strings.ReplaceAll(string(r.Violations[0].Kind), "_", " ")
-	}
-	return strings.Join(parts, ", ")
 }
 
 // provokedInShow explains the rejections that the bots of a show provoke.

@@ -71,6 +71,14 @@ func playOdds(ctx context.Context, p *loadtest.Player, feed *matchFeed) error {
 	}
 	if !wait.Within(ctx, finalCheckTimeout, isSlipCorrect) {
 		reportViolation(p, kind, "%s", problem)
+		return nil
+	}
+
+	const name = "chips add up"
+	if b.hasUnansweredBet {
+		p.Skip(name)
+	} else {
+		p.Check(name, true, "")
 	}
 	return nil
 }
@@ -122,7 +130,7 @@ func (b *bettor) placeRandomBet(ctx context.Context) {
 func (b *bettor) checkBettingSlip(ctx context.Context) (kind check.Kind, problem string) {
 	var slip struct{ Chips int64 }
 	if err := callAndDecode(ctx, b.Player, b.topic, "slip", nil, &slip); err != nil {
-		return check.CallUnanswered, err.Error()
+		return check.ResultUnread, err.Error()
 	}
 
 	b.mu.Lock()
