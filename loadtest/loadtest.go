@@ -30,7 +30,10 @@
 //   - A call or cast is rejected with a code that the scenario has not allowed for it.
 //   - A login, call or cast fails because of the cluster, after the client's own retries. --max-errors tolerates a share of these.
 //   - [Player.Check] or [Player.Verify] fails, or the function returns an error or panics.
+//   - A numbered push, such as a broadcast, is missing before a later one, or comes twice or out of order. This is not checked if --fault
+//     has a network partition or kills all copies of some state.
 //   - At the end a player is no longer served, or has lost its session.
+//   - There are no samples: the players take turns, but make no call and check nothing. --max-p99 always needs calls during the stages.
 package loadtest
 
 import (
@@ -64,6 +67,7 @@ type Scenario struct {
 	// a call, and its loop has no turns.
 	MeasuresArrivals bool
 	// MayLoseSessions lets a player finish in a different session from the one that its last Login began. That happens when a fault
-	// outlasts the session timeout, or takes down all nodes that hold the session.
+	// outlasts the session timeout, or takes down all nodes that hold the session. Pushes may be lost with a session, so the run does not
+	// check their offsets either.
 	MayLoseSessions bool
 }

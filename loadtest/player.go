@@ -42,6 +42,7 @@ type Player struct {
 
 	loginMu sync.Mutex // held during a login
 	client  atomic.Pointer[client.Client]
+	streams atomic.Pointer[streamWatcher] // of that client; nil once it was checked
 
 	castsMu   sync.Mutex    // held by awaitCasts
 	castSlots chan struct{} // semaphore for the casts that await their outcome
@@ -68,6 +69,7 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 
 	if old := p.Client(); old != nil {
 		old.Abort()
+		p.checkStreams()
 	}
 
 	// Limit concurrent logins: thousands at once would measure only how they delay each other. A login in an iteration of Turns, or with
@@ -80,9 +82,11 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 
 	when := p.run.phase()
 	began := arrival.takeDueTime()
-	err := p.virtual.Login(ctx, p.completeOptions(options))
+	streams := &streamWatcher{}
+	err := p.virtual.Login(ctx, p.completeOptions(options, streams))
 	if err == nil {
 		p.client.Store(p.virtual.Client)
+		p.streams.Store(streams)
 	}
 
 	code := crowd.OutcomeCode(err)
@@ -100,7 +104,7 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 }
 
 // completeOptions adds the identity, the defaults and the measurements to a scenario's options.
-func (p *Player) completeOptions(given client.Options) client.Options {
+func (p *Player) completeOptions(given client.Options, streams *streamWatcher) client.Options {
 	ours := p.virtual.ClientOptions()
 	meter := p.run.crowd.Meter
 	o := given
@@ -117,11 +121,14 @@ func (p *Player) completeOptions(given client.Options) client.Options {
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, ours.ConnectTimeout)
 	o.BackoffMax = cmp.Or(o.BackoffMax, ours.BackoffMax)
 
-	o.OnConnect = chainCallbacks(ours.OnConnect, given.OnConnect)
+	o.OnConnect = chainCallbacks(chainCallbacks(ours.OnConnect, streams.recordConnect), given.OnConnect)
+	o.OnGap = chainCallbacks(streams.recordGap, given.OnGap)
 	o.OnPush = chainCallbacks(func(push client.Push) {
+		streams.recordPush(push)
 		meter.RecordEvent(measure.Sample{Kind: measure.Push, Topic: push.Topic, Event: push.Event, Code: "ok", Received: len(push.Payload)})
 	}, given.OnPush)
 	o.OnTopicLost = chainCallbacks(func(lost client.TopicLost) {
+		streams.recordTopicLost(lost)
 		if errors.Is(lost.Err, client.ErrMembershipEnded) { // no join has failed
 			return
 		}

@@ -46,10 +46,11 @@ type run struct {
 	stop      <-chan struct{} // closed when no further turn may begin
 	over      chan struct{}   // closed when all players have had their last turn
 
-	mu           sync.Mutex // guards the fields below
-	findings     check.Findings
-	checks       map[string]*report.Check
-	expectations []report.Expectation
+	mu             sync.Mutex // guards the fields below
+	findings       check.Findings
+	streamFindings check.Findings // they count only if the faults may lose nothing
+	checks         map[string]*report.Check
+	expectations   []report.Expectation
 }
 
 // phase is a part of a run. See the package comment.
@@ -120,6 +121,10 @@ func (s Scenario) Run(ctx context.Context, site crowd.Site) (*report.Report, err
 	if err != nil {
 		r.endPlayers(players)
 		return nil, fmt.Errorf("%s: %w", s.Name, err)
+	}
+
+	for _, p := range players {
+		p.checkStreams()
 	}
 	return r.buildReport(), nil
 }
@@ -294,6 +299,11 @@ func (r *run) countCheck(outcome report.Check) string {
 func (r *run) buildReport() *report.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	// A network partition or a power cut may undo pushes, and their offsets are then used again.
+	if !r.scenario.MayLoseSessions && len(r.crowd.Lossy()) == 0 && !r.crowd.HasPowerCut() {
+		r.findings.Merge(r.streamFindings.List()...)
+	}
 
 	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
 	result.Players = int(r.playing.Load()) // with MeasuresArrivals, the stages may have fewer arrivals than there are players
