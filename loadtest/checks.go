@@ -57,7 +57,7 @@ func (p *Player) Fail(name, format string, args ...any) {
 // --save-checks FILE writes the calls of Verify to a file, and "load verify FILE" repeats them later, for example after a restore. The
 // player is in no room then.
 func (p *Player) Verify(ctx context.Context, topic, event string, payload, want any) error {
-	expected := report.Expectation{Player: p.Name, Topic: topic, Event: event}
+	expected := report.Expectation{Player: p.Name, Role: p.Role, Topic: topic, Event: event}
 	var err error
 	if expected.Payload, err = encodeAsJSON(part.PayloadOf(payload)); err != nil {
 		return fmt.Errorf("verify %s %s: payload: %w", topic, event, err)

@@ -32,6 +32,10 @@ type Player struct {
 	Number int        // from 0, over all processes
 	Random *rand.Rand // seeded by --seed; not safe for concurrent use
 
+	// Role is the role that the next Login gives the player, such as "host" for handlers with game.Role("host"). It goes into the token that
+	// the run makes with --secure or --auth-key-file. With --token-file the token decides, and a server without authentication grants every role.
+	Role string
+
 	run                    *run
 	virtual                *crowd.VirtualPlayer
 	meter                  *measure.Player
@@ -67,6 +71,11 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 	p.loginMu.Lock()
 	defer p.loginMu.Unlock()
 
+	if err := p.virtual.SetRole(p.Role); err != nil {
+		p.reportReturnedError(loginError{err})
+		return reportedError{err}
+	}
+
 	if old := p.Client(); old != nil {
 		old.Abort()
 		p.checkStreams()
@@ -82,6 +91,7 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 
 	when := p.run.phase()
 	began := arrival.takeDueTime()
+
 	streams := &streamWatcher{}
 	err := p.virtual.Login(ctx, p.completeOptions(options, streams))
 	if err == nil {

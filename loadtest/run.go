@@ -133,7 +133,7 @@ func (r *run) newPlayers() (players []*Player) {
 	for _, v := range r.crowd.All {
 		players = append(players, &Player{
 			Name: v.Name, Number: r.crowd.FirstPlayer() + v.Number, Random: r.crowd.NewRandom(1<<43 | uint64(v.Number)),
-			run: r, virtual: v, meter: r.crowd.Meter.NewPlayer(), castSlots: make(chan struct{}, maxOpenCasts),
+			Role: r.crowd.Role, run: r, virtual: v, meter: r.crowd.Meter.NewPlayer(), castSlots: make(chan struct{}, maxOpenCasts),
 			leaveSetup: sync.OnceFunc(r.inSetup.Done), leaveTurns: sync.OnceFunc(r.inTurns.Done),
 		})
 	}

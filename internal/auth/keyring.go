@@ -273,7 +273,7 @@ func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 		c.IssuedAt = body.IssuedAt.Unix()
 	}
 	role, isText := body.Role.(string)
-	hasValidRole := body.Role == nil || isText && isValidRole(role)
+	hasValidRole := body.Role == nil || isText && IsValidRole(role)
 
 	isForCluster := body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster)
 	namesGuest := role == guestRole && IsGuestName(c.Player)
@@ -309,7 +309,7 @@ func (r *Keyring) validateServiceClaims(body *claims, c Claims, role string) (Cl
 	}
 
 	c.Player = PlayerOf(body.Subject)
-	isListed := slices.Contains(r.trust.Roles, role) && isValidRole(role)
+	isListed := slices.Contains(r.trust.Roles, role) && IsValidRole(role)
 	if isListed || role == guestRole { // dropping the guest role would escalate privileges
 		c.Role = role
 	}
@@ -378,8 +378,8 @@ func (r *Keyring) findVerificationKey(t *jwt.Token) *Key {
 	return nil
 }
 
-// isValidRole reports whether a role is "" or a single word. part.AnyRole is not valid: it is for servers without authentication.
-func isValidRole(role string) bool {
+// IsValidRole reports whether a role is "" or a single word. part.AnyRole is not valid: it is for servers without authentication.
+func IsValidRole(role string) bool {
 	return len(role) <= 32 && strings.Trim(role, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
@@ -391,7 +391,7 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 		return "", errors.New("the key can verify tokens, but not sign them: use the file with the private key")
 	case !protocol.ValidPlayer(c.Player):
 		return "", errSubject
-	case !isValidRole(c.Role):
+	case !IsValidRole(c.Role):
 		return "", errRole
 	case !isValidScope(topics, c.MaxPrize):
 		return "", errScope

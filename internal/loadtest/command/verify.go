@@ -70,14 +70,18 @@ func newVerifyScenario() Scenario {
 	var names []string
 	var byPlayer map[string][]report.Expectation
 	verify := loadtest.Scenario{Name: "verify", Play: func(ctx context.Context, p *loadtest.Player) error {
-		if err := p.Login(ctx, client.Options{}); err != nil {
-			return err
-		}
 		if byPlayer[p.Name] == nil {
 			return errors.New("the file has no checks of this player: give the tokens of the run that wrote it")
 		}
 
 		for i, e := range byPlayer[p.Name] {
+			if i == 0 || p.Role != e.Role {
+				p.Role = e.Role
+				if err := p.Login(ctx, client.Options{}); err != nil {
+					return err
+				}
+			}
+
 			payload := client.Payload(wire.AppendTaggedJSON(nil, e.Payload))
 			if err := p.Verify(ctx, e.Topic, e.Event, payload, client.Payload(wire.AppendTaggedJSON(nil, e.Want))); err != nil {
 				for range byPlayer[p.Name][i+1:] { // each could take as long to fail

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"reflect"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/auth"
 	"gamed/internal/base/retry"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
@@ -27,6 +29,7 @@ type VirtualPlayer struct {
 	Lag            SocketLag
 
 	crowd  *Crowd
+	role   string
 	token  string
 	random *rand.Rand
 
@@ -38,11 +41,23 @@ type VirtualPlayer struct {
 
 // NewPlayer returns a player who has not logged in yet. name is a suggestion: with tokens from a file, the token decides.
 func (c *Crowd) NewPlayer(number int, name, role string) *VirtualPlayer {
-	v := &VirtualPlayer{crowd: c, Name: name, Number: number, random: c.NewRandom(uint64(number))}
+	v := &VirtualPlayer{crowd: c, Name: name, Number: number, role: role, random: c.NewRandom(uint64(number))}
 	if c.Load.Identify != nil {
 		v.Name, v.token = c.Load.Identify(number, name, role)
 	}
 	return v
+}
+
+// SetRole gives the player a token with another role, for its next login. A token from a file stays as it is.
+func (v *VirtualPlayer) SetRole(role string) error {
+	if !auth.IsValidRole(role) {
+		return fmt.Errorf("role %q: want at most 32 of a-z, 0-9 and -", role)
+	}
+	if identify := v.crowd.Load.Identify; identify != nil && role != v.role {
+		v.role = role
+		_, v.token = identify(v.Number, v.Name, role)
+	}
+	return nil
 }
 
 // ClientOptions returns the options of the player's client.

@@ -112,6 +112,7 @@ type Check struct {
 // Expectation is a call and the reply that it must get. Payload and Want are JSON.
 type Expectation struct {
 	Player  string          `json:"player"`
+	Role    string          `json:"role,omitempty"`
 	Topic   string          `json:"topic"`
 	Event   string          `json:"event"`
 	Payload json.RawMessage `json:"payload"`

@@ -16,7 +16,7 @@ import (
 )
 
 // Odds feeds matches through an ingest port while players bet. Each bet must get one verdict, and each player must end with exactly the
-// chips that the odds on the player's screen promised. The first player also carries the feed, so with tokens it needs the role "feed".
+// chips that the odds on the player's screen promised. The first player to log in also carries the feed, so all have the role "feed".
 func Odds() command.Scenario {
 	return command.Scenario{
 		Name: "odds", Short: "Live betting on a feed: every verdict and every payment must be exact", Players: 200, Stages: "15s:400",
@@ -47,6 +47,7 @@ type bettor struct {
 
 func playOdds(ctx context.Context, p *loadtest.Player, feed *matchFeed) error {
 	b := &bettor{Player: p, topic: "odds:" + feed.matchID(p.Number), gains: map[int]int64{}, stands: map[int]bool{}}
+	p.Role = "feed"
 	if err := p.Login(ctx, client.Options{OnPush: b.handlePush}); err != nil {
 		return err
 	}
