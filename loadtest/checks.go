@@ -27,6 +27,11 @@ const (
 // verifyKey marks the context of a call that Verify makes.
 type verifyKey struct{}
 
+// verifyError is the error of a Verify that did not pass.
+type verifyError struct{ error }
+
+func (e verifyError) Unwrap() error { return e.error }
+
 // Check records the result of a custom assertion, and returns hasPassed. A failure fails the run, and the report shows the first five
 // messages. The player continues. Use few names, such as "bids rise", and put the values into the message.
 func (p *Player) Check(name string, hasPassed bool, format string, args ...any) bool {
@@ -75,7 +80,7 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 	unknown := func(kind check.Kind, err error) error {
 		p.run.countCheck(report.Check{Name: name, Unknown: 1})
 		p.Fail(string(kind), "%v", err)
-		return reportedError{err}
+		return reportedError{verifyError{err}}
 	}
 
 	for end := time.Now().Add(verifyTimeout); ; {
@@ -98,7 +103,7 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 			return unknown(check.ResultInDoubt, fmt.Errorf("%w, after %s with an unknown outcome", err, admin.Plural(int(n), "call")))
 		}
 		p.Check(name, false, "%v", err)
-		return reportedError{err}
+		return reportedError{verifyError{err}}
 	}
 }
 

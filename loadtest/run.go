@@ -37,7 +37,8 @@ type run struct {
 	inSetup, inTurns, running sync.WaitGroup // count the players in each phase
 	playing                   atomic.Int64   // players whose Play has begun
 	returned                  atomic.Int64   // … has returned
-	failed                    atomic.Int64   // … has returned an error before the final checks, or was stuck in the end
+	failed                    atomic.Int64   // … has returned an error
+	unfinished                atomic.Int64   // … has failed before its final checks, or is stuck
 	hasLoops                  atomic.Bool    // a player has called Turns
 	calls                     callTracker
 
@@ -194,7 +195,7 @@ func (r *run) awaitFinalChecks() {
 	close(r.over)
 	if !awaitGroup(r.ctx, &r.running, crowd.FinishTimeout) {
 		stuck := r.playing.Load() - r.returned.Load()
-		r.failed.Add(stuck)
+		r.unfinished.Add(stuck)
 		r.addViolation(check.Stalled, "%d players had not finished %v after the last turn", stuck, crowd.FinishTimeout)
 		return
 	}
@@ -228,8 +229,11 @@ func (r *run) startPlayer(p *Player) {
 			p.reportReturnedError(err)
 		}
 
-		if err != nil && r.phase() != inFinalChecks {
+		if err != nil {
 			r.failed.Add(1)
+		}
+		if _, hasVerified := errors.AsType[verifyError](err); err != nil && !hasVerified && r.phase() != inFinalChecks {
+			r.unfinished.Add(1)
 		}
 
 		p.awaitCasts()
@@ -307,7 +311,7 @@ func (r *run) buildReport() *report.Report {
 
 	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
 	result.Players = int(r.playing.Load()) // with MeasuresArrivals, the stages may have fewer arrivals than there are players
-	result.Unfinished = r.failed.Load()
+	result.Unfinished = r.unfinished.Load()
 	result.HasTurns = r.hasLoops.Load() && r.crowd.Load.Stages.HasCalls()
 	result.Expectations = r.expectations
 	for _, c := range r.checks {
