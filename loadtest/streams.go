@@ -59,7 +59,7 @@ func (w *streamWatcher) recordTopicLost(lost client.TopicLost) {
 func (w *streamWatcher) report(c *client.Client, player string, found *check.Findings) {
 	if n := c.Stats().Duplicates; n > 0 {
 		found.Merge(check.Violation{Kind: check.StreamDoubled, Count: int64(n),
-			Examples: []string{fmt.Sprintf("%s: %d pushes came twice, or after a later one", player, n)}})
+			Examples: []string{fmt.Sprintf("%s: pushes that came twice, or after a later one: %d", player, n)}})
 	}
 
 	w.mu.Lock()
