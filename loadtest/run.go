@@ -39,6 +39,7 @@ type run struct {
 	returned                  atomic.Int64   // … has returned
 	failed                    atomic.Int64   // … has returned an error
 	unfinished                atomic.Int64   // … has failed before its final checks, or is stuck
+	leftEarly                 atomic.Int64   // … has left its loop during the stages
 	hasLoops                  atomic.Bool    // a player has called Turns
 	calls                     callTracker
 
@@ -312,6 +313,7 @@ func (r *run) buildReport() *report.Report {
 	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
 	result.Players = int(r.playing.Load()) // with MeasuresArrivals, the stages may have fewer arrivals than there are players
 	result.Unfinished = r.unfinished.Load()
+	result.LeftEarly = r.leftEarly.Load()
 	result.HasTurns = r.hasLoops.Load() && r.crowd.Load.Stages.HasCalls()
 	result.Expectations = r.expectations
 	for _, c := range r.checks {

@@ -6,13 +6,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/report"
 )
 
 // Turns is the player's loop. It yields whenever the player is due to act; pass the context to the calls of that turn. The pauses are
 // random, and all players together have the rate of --stages. A turn that is late begins at once, and its delay counts as latency.
 //
-// The loop ends for all players together, see the package comment. A break ends it at once. A player has one loop: a second one panics.
+// The loop ends for all players together, see the package comment. A break ends it at once, and the verdict says that the load was lower.
+// A player has one loop: a second one panics.
 func (p *Player) Turns(ctx context.Context) iter.Seq[context.Context] {
 	return func(yield func(context.Context) bool) {
 		p.runLoop(ctx, func(ctx context.Context) bool {
@@ -55,6 +57,8 @@ func (p *Player) runLoop(ctx context.Context, playTurns func(context.Context) (i
 	p.leaveTurns()
 	if isComplete {
 		p.awaitSignal(ctx, p.run.over)
+	} else if !wait.IsClosed(p.run.stop) {
+		p.run.leftEarly.Add(1)
 	}
 }
 

@@ -26,6 +26,10 @@ const (
 	ClusterTooSlow   = "cluster"   // the generator was on time, and waited for replies
 )
 
+// minLateCalls is how often the generator must be late to take the blame. Players who wait for a slow cluster hardly ever sleep, so a single
+// late wake-up can be the 99th percentile.
+const minLateCalls = 5
+
 // SetErrors reads the limit for errors, such as 0.1%.
 func (l *Limits) SetErrors(text string) (err error) {
 	if l.Errors, err = strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64); err != nil || !(l.Errors >= 0 && l.Errors <= 100) {
@@ -103,7 +107,10 @@ func (r *Report) findWhoWasTooSlow() string {
 	switch {
 	case r.Codes[measure.Unsent] == 0:
 		return ""
-	case r.Late.P99 > maxLatenessMS, r.Codes[measure.Unsent] <= r.countCallsDueInPauses():
+	case r.Codes[measure.Unsent] <= r.countCallsDueInPauses():
+		return GeneratorTooSlow
+	case r.Codes[check.Unknown] > 0: // some milliseconds of lateness do not make a call time out
+	case r.Late.P99 > maxLatenessMS && r.LateCalls >= minLateCalls:
 		return GeneratorTooSlow
 	}
 	return ClusterTooSlow

@@ -30,7 +30,8 @@ type Report struct {
 	Generators  int     `json:"generators,omitempty"` // processes that shared the players; 0: the tool played alone
 	Seconds     float64 `json:"seconds"`              // duration of the whole run
 
-	HasTurns bool `json:"has_turns,omitempty"` // the stages asked for turns, and a player was there to take them
+	HasTurns  bool  `json:"has_turns,omitempty"`          // the stages asked for turns, and a player was there to take them
+	LeftEarly int64 `json:"players_left_early,omitempty"` // players who left their loop with turns to go
 
 	// Calls and the next four fields count the calls that began during the stages, whatever their outcome.
 	Calls     int64            `json:"calls"`
@@ -41,7 +42,8 @@ type Report struct {
 	AllCalls  measure.Latency  `json:"all_calls"`        // Answer, together with the calls before and after the stages
 	LongestAt int              `json:"longest_answer_t"` // the second in which the slowest call completed
 	Late      measure.Latency  `json:"generator_late"`
-	TooSlow   string           `json:"too_slow,omitempty"` // who has kept players from making all their turns: "generator" or "cluster"
+	LateCalls int64            `json:"generator_late_calls,omitempty"` // how often it woke up later than maxLatenessMS
+	TooSlow   string           `json:"too_slow,omitempty"`             // who has kept players from making all their turns: "generator" or "cluster"
 
 	Sent     int64   `json:"bytes_sent"`     // by all players, with TLS and WebSocket, without the headers of TCP
 	Received int64   `json:"bytes_received"` // likewise
@@ -237,6 +239,7 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Sent = sum.Sent
 	r.Received = sum.Received
 	r.Late = sum.Late.Histogram().Latency()
+	r.LateCalls = sum.Late.Over(maxLatenessMS * time.Millisecond).Histogram().Latency().Count
 	r.Login = sum.Logins.Histogram().Latency()
 
 	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
@@ -335,6 +338,7 @@ func (r *Report) Add(other *Report) {
 	r.AddChecks(other.Checks...)
 	r.Players += other.Players
 	r.Unfinished += other.Unfinished
+	r.LeftEarly += other.LeftEarly
 	r.HasTurns = r.HasTurns || other.HasTurns
 	r.LoginsPerSecond += other.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {

@@ -98,6 +98,7 @@ func TestReport_WarnsOfUnsentCalls(t *testing.T) {
 	} {
 		r := &Report{Calls: 100, Errors: 20 + c.refused, Codes: map[string]int64{"ok": 80 - c.refused, "busy": c.refused, "unsent": 20}}
 		r.Late.P99 = c.lateMS
+		r.LateCalls = 10
 		r.CheckLimits(c.limits)
 		if r.OK != c.ok || !strings.Contains(r.Verdict(), c.verdict) {
 			t.Errorf("%s: OK = %v, Verdict = %q, want %v and %q", name, r.OK, r.Verdict(), c.ok, c.verdict)
@@ -171,6 +172,21 @@ func TestReport_PauseExcusesOnlyItsOwnCalls(t *testing.T) {
 		r.CheckLimits(Limits{})
 		if r.TooSlow != want || r.OK != (want == GeneratorTooSlow) || !strings.Contains(r.ExplainPause(), "second 9") {
 			t.Errorf("%d unsent calls: TooSlow = %q, OK = %v, pause = %q, want %q", unsent, r.TooSlow, r.OK, r.ExplainPause(), want)
+		}
+	}
+}
+
+func TestReport_SlightLatenessExcusesNoSlowCluster(t *testing.T) {
+	for name, r := range map[string]*Report{
+		"one late wake-up": {LateCalls: 1, Codes: map[string]int64{"unsent": 20}},
+		"calls time out":   {LateCalls: 50, Codes: map[string]int64{"unsent": 20, check.Unknown: 20}},
+	} {
+		r.Calls = 100
+		r.Errors = 20 + r.Codes[check.Unknown]
+		r.Late.P99 = 18
+		r.CheckLimits(Limits{})
+		if r.OK || r.TooSlow != ClusterTooSlow {
+			t.Errorf("%s: Verdict = %q, want a failure because of the cluster", name, r.Verdict())
 		}
 	}
 }

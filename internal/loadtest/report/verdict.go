@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report/measure"
+	"gamed/protocol"
 )
 
 // Outcome returns the first word of the verdict: PASSED, FAILED or INTERRUPTED.
@@ -85,6 +86,12 @@ func (r *Report) describeLoad() (sentences []string) {
 	}
 	if r.OK && r.Calls == 0 {
 		sentences = append(sentences, "No call was made during the stages")
+	}
+	if r.OK && r.Calls > 0 && r.Codes[string(protocol.CodeOK)] == 0 {
+		sentences = append(sentences, "No call of the stages succeeded")
+	}
+	if r.OK && r.LeftEarly > 0 {
+		sentences = append(sentences, "The load was lower than --stages, because "+countOf(r.LeftEarly, "player")+" left the loop early")
 	}
 	for _, f := range r.Faults {
 		if r.OK && r.Calls > 0 && f.Measured == 0 {

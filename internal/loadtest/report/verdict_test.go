@@ -46,6 +46,8 @@ func TestVerdict_ClaimsOnlyWhatWasChecked(t *testing.T) {
 		},
 		`wrong. No call was made after "kill n2" at 30 s.`: func(r *Report, _ *Limits) { r.Faults = []Outage{{At: 30, Fault: "kill n2"}} },
 		"wrong. No call was made during the stages.":       func(r *Report, _ *Limits) { noCalls(r) },
+		"wrong. No call of the stages succeeded.":          func(r *Report, _ *Limits) { r.Codes = map[string]int64{"too_late": 100} },
+		"because 7 players left the loop early.":           func(r *Report, _ *Limits) { r.LeftEarly = 7 },
 		"FAILED: --max-p99 has no samples": func(r *Report, l *Limits) {
 			noCalls(r)
 			l.P99 = time.Hour
@@ -57,6 +59,7 @@ func TestVerdict_ClaimsOnlyWhatWasChecked(t *testing.T) {
 		"FAILED: there are no samples, because no player logged in.": func(r *Report, _ *Limits) { *r = Report{} },
 	} {
 		r := &Report{Calls: 100, Answer: measure.Latency{Count: 100}, HasTurns: true, Checks: []Check{{Name: "sums", Passed: 10}}}
+		r.Codes = map[string]int64{"ok": 100}
 		r.SetEvents([]measure.Event{{Kind: measure.Login, Count: 10}})
 		var limits Limits
 		change(r, &limits)
