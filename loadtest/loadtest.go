@@ -30,8 +30,8 @@
 //   - A call or cast is rejected with a code that the scenario has not allowed for it.
 //   - A login, call or cast fails because of the cluster, after the client's own retries. --max-errors tolerates a share of these.
 //   - [Player.Check] or [Player.Verify] fails, or the function returns an error or panics.
-//   - A numbered push, such as a broadcast, is missing before a later one, or comes twice or out of order. This is not checked if --fault
-//     has a network partition or kills all copies of some state.
+//   - A numbered push, such as a broadcast, is missing before a later one, or comes twice or out of order. The verdict only counts these if
+//     the player has joined a topic twice, or if --fault has a network partition or kills all copies of some state.
 //   - At the end a player is no longer served, or has lost its session.
 //   - There are no samples: the players take turns, but make no call and check nothing. --max-p99 always needs calls during the stages.
 package loadtest

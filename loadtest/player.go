@@ -92,7 +92,7 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 	when := p.run.phase()
 	began := arrival.takeDueTime()
 
-	streams := &streamWatcher{}
+	streams := newStreamWatcher()
 	err := p.virtual.Login(ctx, p.completeOptions(options, streams))
 	if err == nil {
 		p.client.Store(p.virtual.Client)
@@ -227,6 +227,9 @@ func (p *Player) startCall(
 	began := turn.takeDueTime()
 	awaitAnswer := func() (client.Payload, error) {
 		return nil, fmt.Errorf("call %s %s: the player has not logged in", topic, event)
+	}
+	if w := p.streams.Load(); w != nil && c != nil && event == "join" {
+		w.recordJoin(c, topic)
 	}
 	if c != nil {
 		awaitAnswer = c.Start(ctx, topic, event, payload).Wait

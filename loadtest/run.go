@@ -50,7 +50,8 @@ type run struct {
 
 	mu             sync.Mutex // guards the fields below
 	findings       check.Findings
-	streamFindings check.Findings // they count only if the faults may lose nothing
+	streamFindings check.Findings // see judgeStreams
+	doubtfulPushes int64
 	checks         map[string]*report.Check
 	expectations   []report.Expectation
 }
@@ -305,16 +306,12 @@ func (r *run) buildReport() *report.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	// A network partition or a power cut may undo pushes, and their offsets are then used again.
-	if !r.scenario.MayLoseSessions && len(r.crowd.Lossy()) == 0 && !r.crowd.HasPowerCut() {
-		r.findings.Merge(r.streamFindings.List()...)
-	}
-
 	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
 	result.Players = int(r.playing.Load()) // with MeasuresArrivals, the stages may have fewer arrivals than there are players
 	result.Unfinished = r.unfinished.Load()
 	result.LeftEarly = r.leftEarly.Load()
 	result.HasTurns = r.hasLoops.Load() && r.crowd.Load.Stages.HasCalls()
+	r.judgeStreams(result)
 	result.Expectations = r.expectations
 	for _, c := range r.checks {
 		result.AddChecks(*c)

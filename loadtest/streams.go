@@ -7,6 +7,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report"
 )
 
 // streamWatcher finds the numbered pushes that one client has missed. A scenario could hardly do that itself: the client drops a push that
@@ -15,14 +16,34 @@ type streamWatcher struct {
 	mu         sync.Mutex
 	gaps       map[string][]client.Gap // by topic
 	hasResumed bool
+
+	// A join of a topic that the client has joined before resets its offsets, while pushes of the earlier membership may still be on their way.
+	// The client then reports gaps and duplicates that are not the server's fault.
+	joins                  map[string]int // by topic
+	hasRejoined            bool
+	duplicatesBeforeRejoin uint64
+}
+
+func newStreamWatcher() *streamWatcher {
+	return &streamWatcher{gaps: map[string][]client.Gap{}, joins: map[string]int{}}
+}
+
+// recordJoin is called before c sends a join.
+func (w *streamWatcher) recordJoin(c *client.Client, topic string) {
+	duplicates := c.Stats().Duplicates
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.joins[topic]++
+	if w.joins[topic] > 1 && !w.hasRejoined {
+		w.hasRejoined = true
+		w.duplicatesBeforeRejoin = duplicates
+	}
 }
 
 func (w *streamWatcher) recordGap(gap client.Gap) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.gaps == nil {
-		w.gaps = map[string][]client.Gap{}
-	}
 	w.gaps[gap.Topic] = append(w.gaps[gap.Topic], gap)
 }
 
@@ -55,21 +76,34 @@ func (w *streamWatcher) recordTopicLost(lost client.TopicLost) {
 	}
 }
 
-// report adds the pushes that a player's client c has missed, or has got twice or out of order.
-func (w *streamWatcher) report(c *client.Client, player string, found *check.Findings) {
-	if n := c.Stats().Duplicates; n > 0 {
-		found.Merge(check.Violation{Kind: check.StreamDoubled, Count: int64(n),
-			Examples: []string{fmt.Sprintf("%s: pushes that came twice, or after a later one: %d", player, n)}})
-	}
-
+// report adds the pushes that a player's client c has missed, or has got twice or out of order. It returns how many more there were that a
+// repeated join can explain.
+func (w *streamWatcher) report(c *client.Client, player string, found *check.Findings) (doubtful int64) {
+	duplicates := c.Stats().Duplicates
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
+	if w.hasRejoined {
+		doubtful = int64(duplicates - w.duplicatesBeforeRejoin)
+		duplicates = w.duplicatesBeforeRejoin
+	}
+	if duplicates > 0 {
+		found.Merge(check.Violation{Kind: check.StreamDoubled, Count: int64(duplicates),
+			Examples: []string{fmt.Sprintf("%s: pushes that came twice, or after a later one: %d", player, duplicates)}})
+	}
+
 	for topic, gaps := range w.gaps {
 		for _, gap := range gaps {
-			found.Merge(check.Violation{Kind: check.StreamGap, Count: int64(gap.To - gap.From + 1),
+			missing := int64(gap.To - gap.From + 1)
+			if w.joins[topic] > 1 {
+				doubtful += missing
+				continue
+			}
+			found.Merge(check.Violation{Kind: check.StreamGap, Count: missing,
 				Examples: []string{fmt.Sprintf("%s, topic %q: offsets %d to %d are missing, or came too late", player, topic, gap.From, gap.To)}})
 		}
 	}
+	return doubtful
 }
 
 // checkStreams reports the findings about the player's current client. Call it once for each client, when the player is done with it.
@@ -77,6 +111,19 @@ func (p *Player) checkStreams() {
 	if w := p.streams.Swap(nil); w != nil {
 		p.run.mu.Lock()
 		defer p.run.mu.Unlock()
-		w.report(p.Client(), p.Name, &p.run.streamFindings)
+		p.run.doubtfulPushes += w.report(p.Client(), p.Name, &p.run.streamFindings)
+	}
+}
+
+// judgeStreams adds the findings about pushes to the report. The caller holds the mutex.
+func (r *run) judgeStreams(result *report.Report) {
+	found := r.streamFindings.List()
+	switch {
+	case r.scenario.MayLoseSessions:
+	case len(result.Lossy) > 0 || r.crowd.HasPowerCut(): // these faults may undo pushes, whose offsets are then used again
+		result.DoubtfulPushes = r.doubtfulPushes + check.Sum(found, check.Lost) + check.Sum(found, check.Doubled)
+	default:
+		result.DoubtfulPushes = r.doubtfulPushes
+		result.AddViolations(found...)
 	}
 }

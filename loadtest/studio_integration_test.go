@@ -117,6 +117,13 @@ func delayAll(_ int, frame, _ []byte) [][]byte {
 
 func doubleAll(_ int, frame, _ []byte) [][]byte { return [][]byte{frame, frame} }
 
+func doubleAfterFifth(n int, frame, _ []byte) [][]byte {
+	if n > 5 {
+		return [][]byte{frame, frame}
+	}
+	return [][]byte{frame}
+}
+
 func dropThird(n int, frame, _ []byte) [][]byte {
 	if n == 3 {
 		return nil
@@ -187,9 +194,11 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 		"unreadable": {loadRun: loadRun{"bingo --bug unreadable --max-errors 100% --max-lost 100 --timeout 5s", 1,
 			`FAILED: 4 results could not be read. Not checked: "verify card read" in 4 of 4 cases`}},
 
-		"slow replies":    {loadRun{"bingo --max-p99 25ms", 1, tooSlow}, replyFrame, delayAll},
-		"drops a push":    {loadRun{"bingo", 1, `FAILED: \d results? lost`}, pushFrame, dropThird},
-		"doubles pushes":  {loadRun{"bingo", 1, `FAILED: \d+ results duplicated`}, pushFrame, doubleAll},
+		"slow replies":   {loadRun{"bingo --max-p99 25ms", 1, tooSlow}, replyFrame, delayAll},
+		"drops a push":   {loadRun{"bingo", 1, `FAILED: \d results? lost`}, pushFrame, dropThird},
+		"doubles pushes": {loadRun{"bingo", 1, `FAILED: \d+ results duplicated`}, pushFrame, doubleAll},
+		"a repeated join explains duplicates": {loadRun{"bingo --bug rejoin --max-errors 100%", 0,
+			`PASSED for what was checked. Not checked: the order of pushes in \d+ cases`}, pushFrame, doubleAfterFifth},
 		"reorders pushes": {loadRun{"bingo", 1, `FAILED: \d results? lost, \d results? duplicated`}, pushFrame, swapThirdAndFourth},
 		"drops a reply":   {loadRun{"late --timeout 3s", 1, "FAILED: .* of the calls failed"}, replyFrame, dropThird},
 		"a failed call is slow": {loadRun{"late --timeout 3s --max-errors 100% --max-p99 2s", 1, tooSlow},

@@ -82,15 +82,17 @@ type Report struct {
 	Reconnect *measure.Latency `json:"reconnect,omitempty"`
 	Recovery  *measure.Latency `json:"recovery,omitempty"` // time until a call succeeded that was begun after the kill
 
-	Lost       int64             `json:"lost"`
-	Doubled    int64             `json:"doubled"`
-	Wrong      int64             `json:"wrong"`
-	Wronged    int64             `json:"wronged"`                      // players of a show who lost a life, points or a prize that they had earned
-	Unchecked  int64             `json:"unchecked"`                    // violations that leave a result unknown, such as an account that could not be read
-	Unfinished int64             `json:"unfinished_players,omitempty"` // players who did not reach their final checks
-	Violations []check.Violation `json:"violations"`
-	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were exceeded, see [Limits]
-	LogErrors  int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
+	Lost       int64 `json:"lost"`
+	Doubled    int64 `json:"doubled"`
+	Wrong      int64 `json:"wrong"`
+	Wronged    int64 `json:"wronged"`                      // players of a show who lost a life, points or a prize that they had earned
+	Unchecked  int64 `json:"unchecked"`                    // violations that leave a result unknown, such as an account that could not be read
+	Unfinished int64 `json:"unfinished_players,omitempty"` // players who did not reach their final checks
+	// DoubtfulPushes were missing or duplicated where no promise applies: after a repeated join, a network partition or a power cut.
+	DoubtfulPushes int64             `json:"doubtful_pushes,omitempty"`
+	Violations     []check.Violation `json:"violations"`
+	Exceeded       []string          `json:"exceeded,omitempty"` // limits that were exceeded, see [Limits]
+	LogErrors      int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
 
 	Percentiles []measure.Percentile `json:"percentiles,omitempty"` // call latency
 	Timeline    []Row                `json:"timeline,omitempty"`
@@ -339,6 +341,7 @@ func (r *Report) Add(other *Report) {
 	r.Players += other.Players
 	r.Unfinished += other.Unfinished
 	r.LeftEarly += other.LeftEarly
+	r.DoubtfulPushes += other.DoubtfulPushes
 	r.HasTurns = r.HasTurns || other.HasTurns
 	r.LoginsPerSecond += other.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {

@@ -73,6 +73,10 @@ func (r *Report) NotChecked() (list []string) {
 	if r.Unfinished > 0 {
 		list = append(list, "the final results of "+countOf(r.Unfinished, "player"))
 	}
+	if r.DoubtfulPushes > 0 {
+		list = append(list, "the order of pushes in "+countOf(r.DoubtfulPushes, "case")+
+			", which a repeated join, a network partition or a power cut can explain")
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.NotJudged)) {
 		list = append(list, name+" in "+countOf(r.NotJudged[name], "case")+", because the load generator ran late")
 	}

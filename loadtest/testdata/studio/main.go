@@ -58,7 +58,7 @@ var (
 )
 
 func addFlags(f *flag.FlagSet) {
-	f.StringVar(&bug, "bug", "", "what the game does wrong")
+	f.StringVar(&bug, "bug", "", "what the game or the players do wrong")
 	f.StringVar(&hostRole, "host-role", "host", "the role of the hosts")
 	f.DurationVar(&timeout, "timeout", 0, "of each call")
 }
@@ -84,6 +84,9 @@ func playBingo(ctx context.Context, p *loadtest.Player) error {
 	go func() {
 		defer close(over)
 		for turn := range p.Turns(ctx) {
+			if bug == "rejoin" {
+				p.Join(turn, topic)
+			}
 			if isHost {
 				p.Call(turn, topic, "draw", nil)
 				draws.Add(1)
