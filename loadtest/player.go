@@ -33,7 +33,8 @@ type Player struct {
 	Random *rand.Rand // seeded by --seed; not safe for concurrent use
 
 	// Role is the role that the next Login gives the player, such as "host" for handlers with game.Role("host"). It goes into the token that
-	// the run makes with --secure or --auth-key-file. With --token-file the token decides, and a server without authentication grants every role.
+	// the run makes with --secure or --auth-key-file. With --token-file the token decides, and a server without authentication grants
+	// every role.
 	Role string
 
 	run                    *run
@@ -167,8 +168,8 @@ func chainCallbacks[T any](first, second func(T)) func(T) {
 // List the codes that your game's rules may return, such as [protocol.CodeTooLate]. An allowed rejection is still returned as an error.
 //
 // With the context of a turn, which is one iteration of [Player.Turns], the first call is timed from when the turn was due, and so are its
-// retries after a cluster failure. All other calls are timed from their start. Every call counts for --max-p99, whatever its outcome. A call
-// to a game that the server does not have ends the run with the exit code 2.
+// retries after a cluster failure. All other calls are timed from their start. Every call counts for --max-p99, whatever its outcome.
+// A call to a game that the server does not have ends the run with the exit code 2.
 func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (client.Payload, error) {
 	return p.startCall(ctx, measure.Call, topic, event, payload, allowed)()
 }

@@ -17,7 +17,7 @@ type streamWatcher struct {
 	gaps       map[string][]client.Gap // by topic
 	hasResumed bool
 
-	// A join of a topic that the client has joined before resets its offsets, while pushes of the earlier membership may still be on their way.
+	// A join of a topic that the client has joined before resets its offsets, while pushes of the earlier membership are still on their way.
 	// The client then reports gaps and duplicates that are not the server's fault.
 	joins                  map[string]int // by topic
 	hasRejoined            bool

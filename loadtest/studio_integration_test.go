@@ -89,11 +89,11 @@ func startFaultyServer(t *testing.T, addr string, kind byte, spoil spoiler) stri
 func copyFrames(to io.Writer, from io.Reader, kind byte, spoil spoiler) {
 	var previous []byte
 	for n := 0; ; {
-		frame := make([]byte, 4)
-		if _, err := io.ReadFull(from, frame); err != nil {
+		var length [4]byte
+		if _, err := io.ReadFull(from, length[:]); err != nil {
 			return
 		}
-		frame = append(frame, make([]byte, binary.BigEndian.Uint32(frame))...)
+		frame := append(length[:], make([]byte, binary.BigEndian.Uint32(length[:]))...)
 		if _, err := io.ReadFull(from, frame[4:]); err != nil {
 			return
 		}

@@ -76,7 +76,7 @@ func (o *options) registerFlags(f *pflag.FlagSet) {
 		defaultErrors = "any"
 		o.limits.Errors = -1
 	}
-	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when the p99 latency of calls, failed ones too, exceeds this `TIME`, or there are no calls")
+	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when the p99 latency of calls, failed ones too, exceeds this `TIME` or has no samples")
 	f.Func("max-errors", "fail when more than this `PERCENTAGE` of the calls fails (default "+defaultErrors+")", o.limits.SetErrors)
 	f.Int64Var(&o.limits.Lost, "max-lost", 0, "how many losses are tolerated")
 	f.StringVar(&o.html, "html", "", "write a page with charts to this `FILE`")

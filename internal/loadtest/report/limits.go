@@ -26,8 +26,8 @@ const (
 	ClusterTooSlow   = "cluster"   // the generator was on time, and waited for replies
 )
 
-// minLateCalls is how often the generator must be late to take the blame. Players who wait for a slow cluster hardly ever sleep, so a single
-// late wake-up can be the 99th percentile.
+// minLateCalls is how often the generator must be late to take the blame. Players who wait for a slow cluster hardly ever sleep, so a
+// single late wake-up can be the 99th percentile.
 const minLateCalls = 5
 
 // SetErrors reads the limit for errors, such as 0.1%.

@@ -43,7 +43,7 @@ type Report struct {
 	LongestAt int              `json:"longest_answer_t"` // the second in which the slowest call completed
 	Late      measure.Latency  `json:"generator_late"`
 	LateCalls int64            `json:"generator_late_calls,omitempty"` // how often it woke up later than maxLatenessMS
-	TooSlow   string           `json:"too_slow,omitempty"`             // who has kept players from making all their turns: "generator" or "cluster"
+	TooSlow   string           `json:"too_slow,omitempty"`             // who made players miss turns: "generator" or "cluster"
 
 	Sent     int64   `json:"bytes_sent"`     // by all players, with TLS and WebSocket, without the headers of TCP
 	Received int64   `json:"bytes_received"` // likewise
