@@ -178,7 +178,7 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 	tier.SkipUnderRace(t, "it only watches other processes")
 	studio := buildStudio(t)
 
-	const exact, tooSlow = "PASSED: the results are exact", "FAILED: .*the p99 latency is .* the limit is "
+	const exact, tooSlow = "PASSED: the results are exact", `FAILED: .*the p99 latency is \S+ m?s, the limit is `
 	for name, c := range map[string]struct {
 		loadRun
 		kind  byte
@@ -203,7 +203,8 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 		"drops a reply":   {loadRun{"late --timeout 3s", 1, "FAILED: .* of the calls failed"}, replyFrame, dropThird},
 		"a failed call is slow": {loadRun{"late --timeout 3s --max-errors 100% --max-p99 2s", 1, tooSlow},
 			replyFrame, dropThird},
-		"a call outlives Play": {loadRun{"late --timeout 5s --max-errors 100% --max-p99 4s", 1, tooSlow}, replyFrame, dropFirstMark},
+		"a call outlives Play": {loadRun{"late --timeout 5s --max-errors 100% --max-p99 4s", 1,
+			"FAILED: the p99 latency is .* with the calls before and after the stages"}, replyFrame, dropFirstMark},
 		"an unknown outcome is not wrong": {loadRun{"bingo --timeout 3s --max-errors 100%", 1, `FAILED: \d results? in doubt`},
 			replyFrame, dropFirstMark},
 	} {

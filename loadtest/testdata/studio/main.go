@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"flag"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -87,9 +88,15 @@ func playBingo(ctx context.Context, p *loadtest.Player) error {
 			if bug == "rejoin" {
 				p.Join(turn, topic)
 			}
-			if isHost {
+			if !isHost {
+				continue
+			}
+
+			draws.Add(1)
+			if strings.HasPrefix(bug, "slow") { // a draw would wait behind the slow marks, and exceed the limit by itself
+				p.Client().Call(turn, topic, "draw", nil)
+			} else {
 				p.Call(turn, topic, "draw", nil)
-				draws.Add(1)
 			}
 		}
 	}()
