@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/admin"
 	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
@@ -53,11 +52,11 @@ func (p *Player) Fail(name, format string, args ...any) {
 }
 
 // Verify checks the cluster's state: it makes a read-only call, and compares the reply with want. want is encoded like a payload. Extra
-// keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed. Its calls do not
-// count for --max-p99.
+// keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed. Its calls count for
+// --max-p99 only during the stages.
 //
-// The run also fails if the result is unknown: the call has failed, or the reply differs after one of the player's calls has timed out,
-// which the server may have executed. The report does not count that as wrong.
+// The run also fails if the result is unknown: the call has failed, or the reply differs after a call of the player, or to this room, has
+// timed out, which the server may have executed. The report does not count that as wrong.
 //
 // --save-checks FILE writes the calls of Verify to a file, and "load verify FILE" repeats them later, for example after a restore. The
 // player is in no room then.
@@ -71,9 +70,14 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 		return fmt.Errorf("verify %s %s: want: %w", topic, event, err)
 	}
 
-	p.run.mu.Lock()
-	p.run.expectations = append(p.run.expectations, expected)
-	p.run.mu.Unlock()
+	isInDoubt := false
+	defer func() {
+		if !isInDoubt { // a later run would call the difference wrong
+			p.run.mu.Lock()
+			defer p.run.mu.Unlock()
+			p.run.expectations = append(p.run.expectations, expected)
+		}
+	}()
 
 	gameName, _, _ := strings.Cut(topic, ":")
 	name := "verify " + gameName + " " + event
@@ -99,8 +103,10 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 		}
 
 		err = fmt.Errorf("%s %s returned %s, want %s", topic, event, got, expected.Want)
-		if n := p.callsInDoubt.Load(); n > 0 {
-			return unknown(check.ResultInDoubt, fmt.Errorf("%w, after %s with an unknown outcome", err, admin.Plural(int(n), "call")))
+		_, isRoomInDoubt := p.run.roomsInDoubt.Load(topic)
+		isInDoubt = isRoomInDoubt || p.hasCallInDoubt.Load()
+		if isInDoubt {
+			return unknown(check.ResultInDoubt, fmt.Errorf("%w, after a call with an unknown outcome", err))
 		}
 		p.Check(name, false, "%v", err)
 		return reportedError{verifyError{err}}

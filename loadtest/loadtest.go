@@ -67,7 +67,7 @@ type Scenario struct {
 	// a call, and its loop has no turns.
 	MeasuresArrivals bool
 	// MayLoseSessions lets a player finish in a different session from the one that its last Login began. That happens when a fault
-	// outlasts the session timeout, or takes down all nodes that hold the session. Pushes may be lost with a session, so the run does not
-	// check their offsets either.
+	// outlasts the session timeout, or takes down all nodes that hold the session. Pushes may be lost with a session, so the verdict only
+	// counts those that are missing.
 	MayLoseSessions bool
 }

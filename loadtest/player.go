@@ -42,7 +42,7 @@ type Player struct {
 	meter                  *measure.Player
 	arrival                *turn // when the player is due; nil without MeasuresArrivals
 	leaveSetup, leaveTurns func()
-	callsInDoubt           atomic.Int64 // calls that have failed, although the server may have executed them
+	hasCallInDoubt         atomic.Bool // a call has failed, although the server may have executed it
 	hasLooped              atomic.Bool
 
 	loginMu sync.Mutex // held during a login
@@ -84,14 +84,14 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 
 	// Limit concurrent logins: thousands at once would measure only how they delay each other. A login in an iteration of Turns, or with
 	// MeasuresArrivals, is not limited, because the test's schedule says when it is due.
-	arrival := p.arrival
-	if arrival == nil && turnOf(ctx) == nil {
+	turn := cmp.Or(p.arrival, turnOf(ctx))
+	if turn == nil {
 		p.run.logins <- struct{}{} // cannot block forever: each login ends with its DialTimeout or its context
 		defer func() { <-p.run.logins }()
 	}
 
 	when := p.run.phase()
-	began := arrival.takeDueTime()
+	began := turn.takeDueTime()
 
 	streams := newStreamWatcher()
 	err := p.virtual.Login(ctx, p.completeOptions(options, streams))
@@ -102,8 +102,8 @@ func (p *Player) Login(ctx context.Context, options client.Options) error {
 
 	code := crowd.OutcomeCode(err)
 	p.run.crowd.Meter.RecordEvent(measure.Sample{Kind: measure.Login, Code: code, Took: time.Since(began), IsFailed: err != nil, Err: err})
-	if arrival != nil && when == inStages {
-		arrival.endCall(began, code)
+	if turn != nil && when == inStages {
+		turn.endCall(began, code)
 		p.meter.Done(began, code, nodeOf(p.Client()))
 	} else if when == inStages {
 		p.meter.RecordWait(began)
@@ -251,9 +251,9 @@ func (p *Player) startCall(
 		p.run.crowd.Meter.RecordEvent(sample)
 		turn.endCall(began, sample.Code)
 		switch {
-		case ctx.Value(verifyKey{}) != nil: // all players verify at the same moment, which no real crowd does
 		case when == inStages:
 			p.meter.Done(began, sample.Code, nodeOf(c))
+		case ctx.Value(verifyKey{}) != nil: // all players verify at the same moment, which no real crowd does
 		case when == inSetup:
 			p.meter.RecordWait(began) // it may have lasted until a fault
 			fallthrough
@@ -262,7 +262,10 @@ func (p *Player) startCall(
 		}
 
 		if sample.Code == check.Unknown || sample.Code == string(protocol.CodeSessionLost) || sample.Code == string(protocol.CodeUnavailable) {
-			p.callsInDoubt.Add(1)
+			p.hasCallInDoubt.Store(true)
+			if !strings.HasSuffix(topic, ":") { // other players may verify the same room
+				p.run.roomsInDoubt.Store(topic, true)
+			}
 		}
 		if sample.IsFailed && !report.IsError(sample.Code) {
 			return nil, p.reportRefusal(topic, err)

@@ -42,6 +42,7 @@ type run struct {
 	leftEarly                 atomic.Int64   // … has left its loop during the stages
 	hasLoops                  atomic.Bool    // a player has called Turns
 	calls                     callTracker
+	roomsInDoubt              sync.Map // the topics with an id to which a call has failed that the server may have executed
 
 	started   chan struct{}   // closed when the stages begin; the two fields below are set before
 	finishing context.Context // ends when the last turn has taken too long
@@ -52,6 +53,7 @@ type run struct {
 	findings       check.Findings
 	streamFindings check.Findings // see judgeStreams
 	doubtfulPushes int64
+	unreplayed     int64
 	checks         map[string]*report.Check
 	expectations   []report.Expectation
 }

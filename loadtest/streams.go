@@ -16,6 +16,7 @@ type streamWatcher struct {
 	mu         sync.Mutex
 	gaps       map[string][]client.Gap // by topic
 	hasResumed bool
+	unreplayed int64 // topics whose pushes a resume could not replay. The client reports no gap for those
 
 	// A join of a topic that the client has joined before resets its offsets, while pushes of the earlier membership are still on their way.
 	// The client then reports gaps and duplicates that are not the server's fault.
@@ -64,6 +65,11 @@ func (w *streamWatcher) recordConnect(c client.Connected) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.hasResumed = w.hasResumed || c.Resumed
+	for _, isMissed := range c.Missed {
+		if isMissed {
+			w.unreplayed++
+		}
+	}
 }
 
 // recordTopicLost forgets the last gap of a room that may have closed while the client was disconnected. Such a room keeps only its last
@@ -77,8 +83,8 @@ func (w *streamWatcher) recordTopicLost(lost client.TopicLost) {
 }
 
 // report adds the pushes that a player's client c has missed, or has got twice or out of order. It returns how many more there were that a
-// repeated join can explain.
-func (w *streamWatcher) report(c *client.Client, player string, found *check.Findings) (doubtful int64) {
+// repeated join can explain, and how often a resume could not replay a topic.
+func (w *streamWatcher) report(c *client.Client, player string, found *check.Findings) (doubtful, unreplayed int64) {
 	duplicates := c.Stats().Duplicates
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,7 +109,7 @@ func (w *streamWatcher) report(c *client.Client, player string, found *check.Fin
 				Examples: []string{fmt.Sprintf("%s, topic %q: offsets %d to %d are missing, or came too late", player, topic, gap.From, gap.To)}})
 		}
 	}
-	return doubtful
+	return doubtful, w.unreplayed
 }
 
 // checkStreams reports the findings about the player's current client. Call it once for each client, when the player is done with it.
@@ -111,19 +117,25 @@ func (p *Player) checkStreams() {
 	if w := p.streams.Swap(nil); w != nil {
 		p.run.mu.Lock()
 		defer p.run.mu.Unlock()
-		p.run.doubtfulPushes += w.report(p.Client(), p.Name, &p.run.streamFindings)
+		doubtful, unreplayed := w.report(p.Client(), p.Name, &p.run.streamFindings)
+		p.run.doubtfulPushes += doubtful
+		p.run.unreplayed += unreplayed
 	}
 }
 
 // judgeStreams adds the findings about pushes to the report. The caller holds the mutex.
 func (r *run) judgeStreams(result *report.Report) {
+	if r.scenario.MayLoseSessions && len(r.checks) == 0 { // it checks its pushes elsewhere, or its verdict claims nothing
+		return
+	}
+
 	found := r.streamFindings.List()
-	switch {
-	case r.scenario.MayLoseSessions:
-	case len(result.Lossy) > 0 || r.crowd.HasPowerCut(): // these faults may undo pushes, whose offsets are then used again
-		result.DoubtfulPushes = r.doubtfulPushes + check.Sum(found, check.Lost) + check.Sum(found, check.Doubled)
-	default:
-		result.DoubtfulPushes = r.doubtfulPushes
+	result.Unreplayed = r.unreplayed
+	result.DoubtfulPushes = r.doubtfulPushes
+	mayUndoPushes := len(result.Lossy) > 0 || r.crowd.HasPowerCut() // their offsets are then used again
+	if mayUndoPushes || r.scenario.MayLoseSessions {
+		result.DoubtfulPushes += check.Sum(found, check.Lost) + check.Sum(found, check.Doubled)
+	} else {
 		result.AddViolations(found...)
 	}
 }

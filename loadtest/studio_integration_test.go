@@ -131,9 +131,9 @@ func dropThird(n int, frame, _ []byte) [][]byte {
 	return [][]byte{frame}
 }
 
-// dropFirstMark drops the reply {"marks":1} to a player's first mark.
+// dropFirstMark drops the reply {"marked":1} to a player's first mark.
 func dropFirstMark(_ int, frame, _ []byte) [][]byte {
-	if bytes.HasSuffix(frame, []byte("marks\x01")) {
+	if bytes.HasSuffix(frame, []byte("marked\x01")) {
 		return nil
 	}
 	return [][]byte{frame}
@@ -178,7 +178,7 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 	tier.SkipUnderRace(t, "it only watches other processes")
 	studio := buildStudio(t)
 
-	const exact, tooSlow = "PASSED: the results are exact", `FAILED: .*the p99 latency is \S+ m?s, the limit is `
+	const exact, tooSlow = "PASSED: the results are exact", `FAILED: .*the p99 latency is \S+ m?s[a-z ]*, the limit is `
 	for name, c := range map[string]struct {
 		loadRun
 		kind  byte
@@ -189,6 +189,8 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 		"slow to refuse":         {loadRun: loadRun{"bingo --max-p99 25ms --bug slow-refusal", 1, tooSlow}},
 		"drops a change":         {loadRun: loadRun{"bingo --bug drop", 1, `FAILED: \d results? wrong`}},
 		"doubles a change":       {loadRun: loadRun{"bingo --bug double", 1, `FAILED: \d results? wrong`}},
+		"logins are samples":     {loadRun: loadRun{"visits --max-p99 1m --max-errors 100%", 0, "PASSED: all limits held"}},
+		"slow to verify":         {loadRun: loadRun{"visits --bug slow-read --max-p99 25ms", 1, tooSlow}},
 		"no samples":             {loadRun: loadRun{"idle", 1, "FAILED: there are no samples"}},
 		"limit without samples":  {loadRun: loadRun{"idle --max-p99 1m", 1, "FAILED: --max-p99 has no samples"}},
 		"unreadable": {loadRun: loadRun{"bingo --bug unreadable --max-errors 100% --max-lost 100 --timeout 5s", 1,

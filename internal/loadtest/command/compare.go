@@ -74,8 +74,13 @@ func printComparison(w io.Writer, a, b *report.Report) error {
 	count("doubled", float64(a.Doubled), float64(b.Doubled))
 	count("wrong", float64(a.Wrong), float64(b.Wrong))
 	count("unchecked", float64(a.Unchecked), float64(b.Unchecked))
+	if isOf040(a) != isOf040(b) {
+		fmt.Fprintln(t, "\nOne report is of 0.4.0 or older. Its latencies have only the turns' calls that succeeded, so they may be lower.")
+	}
 	return t.Flush()
 }
+
+func isOf040(r *report.Report) bool { return r.Answer.Count > 0 && r.AllCalls.Count == 0 }
 
 // formatChange returns the difference in percent.
 func formatChange(x, y float64) string {

@@ -51,50 +51,62 @@ func (r *Report) CheckLimits(l Limits) {
 		excused = r.Codes[measure.Unsent]
 	}
 
-	r.checkLatency(l.P99)
-	r.checkSamples()
-	if failed := r.failedPercent(excused); l.Errors >= 0 && failed > l.Errors {
-		r.addExceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
-	}
-
 	tolerated := l.Lost > 0 && r.Lost <= l.Lost
 	for _, v := range r.Violations {
 		tolerated = tolerated && v.Kind.Class() == check.Lost
 	}
-	r.OK = len(r.Exceeded) == 0 && !r.isInterruptedShow() && (len(r.Violations) == 0 || tolerated)
+	keepsPromises := len(r.Violations) == 0 || tolerated
+
+	r.checkLatency(l.P99)
+	if keepsPromises { // otherwise the violations explain why samples are missing
+		r.checkSamples()
+	}
+	if failed := r.failedPercent(excused); l.Errors >= 0 && failed > l.Errors {
+		r.addExceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
+	}
+	r.OK = len(r.Exceeded) == 0 && !r.isInterruptedShow() && keepsPromises
 }
 
 func (r *Report) addExceeded(format string, args ...any) {
 	r.Exceeded = append(r.Exceeded, fmt.Sprintf(format, args...))
 }
 
-// checkLatency applies the limit to the calls of the stages, and to all calls. So a fast setup cannot hide slow stages, and a slow setup is
-// judged too.
+// checkLatency applies the limit to the calls of the stages, to those of them that succeeded, and to all calls. So neither a fast setup nor
+// fast rejections can hide slow calls, and a slow setup is judged too.
 func (r *Report) checkLatency(limit time.Duration) {
-	limitMS := float64(limit) / float64(time.Millisecond)
-	switch {
-	case limit == 0:
-	case r.Answer.Count == 0:
+	if limit == 0 {
+		return
+	}
+	if r.Answer.Count == 0 {
 		r.addExceeded("--max-p99 has no samples, because no call was made during the stages")
-	case r.Answer.P99 > limitMS:
-		r.addExceeded("the p99 latency is %s, the limit is %v", measure.FormatMillis(r.Answer.P99), limit)
-	case r.AllCalls.P99 > limitMS:
-		r.addExceeded("the p99 latency is %s with the calls before and after the stages, the limit is %v",
-			measure.FormatMillis(r.AllCalls.P99), limit)
+		return
+	}
+
+	worst := max(r.Answer.P99, r.Succeeded.P99, r.AllCalls.P99)
+	var calls string
+	switch worst {
+	case r.Answer.P99:
+	case r.Succeeded.P99:
+		calls = " for the calls that succeeded"
+	default:
+		calls = " with the calls before and after the stages"
+	}
+	if worst > float64(limit)/float64(time.Millisecond) {
+		r.addExceeded("the p99 latency is %s%s, the limit is %v", measure.FormatMillis(worst), calls, limit)
 	}
 }
 
 // checkSamples fails a run that has tested nothing, such as one whose players wait for a push that never comes.
 func (r *Report) checkSamples() {
 	for _, c := range r.Checks {
-		if c.Passed+c.Failed == 0 && len(r.Violations) == 0 {
+		if c.Passed+c.Failed == 0 {
 			r.addExceeded("the check %q has no samples, because it was always skipped", c.Name)
 		}
 	}
 
 	hasTimings := slices.ContainsFunc(r.Events, func(e Event) bool { return e.Kind == measure.Timing })
 	switch {
-	case r.Calls > 0, r.Interrupted, len(r.Violations) > 0, len(r.Exceeded) > 0:
+	case r.Calls > 0, r.Interrupted, len(r.Exceeded) > 0:
 	case len(r.Events) == 0:
 		r.addExceeded("there are no samples, because no player logged in")
 	case r.HasTurns && len(r.Checks) == 0 && !hasTimings:

@@ -14,7 +14,8 @@ import (
 	"gamed/protocol"
 )
 
-// Version is the version of the report in JSON. It changes when a field gets another meaning or disappears.
+// Version is the version of the report in JSON. It changes when a field disappears, or gets another unit or type. Since 0.5 the same fields
+// count more calls: a report without all_calls has only those of the turns, and the latency of those that succeeded.
 const Version = 2
 
 // Report is the result of a scenario. OK means that no guarantee was violated and no limit was exceeded.
@@ -39,6 +40,7 @@ type Report struct {
 	Errors    int64            `json:"errors"`           // calls that the cluster did not answer as it should; see IsError
 	Codes     map[string]int64 `json:"codes"`            // how often each outcome of a call came
 	Answer    measure.Latency  `json:"answer"`           // from the moment when a call was due, including retries and reconnects
+	Succeeded measure.Latency  `json:"succeeded"`        // Answer, without the calls that were rejected or have failed
 	AllCalls  measure.Latency  `json:"all_calls"`        // Answer, together with the calls before and after the stages
 	LongestAt int              `json:"longest_answer_t"` // the second in which the slowest call completed
 	Late      measure.Latency  `json:"generator_late"`
@@ -90,6 +92,7 @@ type Report struct {
 	Unfinished int64 `json:"unfinished_players,omitempty"` // players who did not reach their final checks
 	// DoubtfulPushes were missing or duplicated where no promise applies: after a repeated join, a network partition or a power cut.
 	DoubtfulPushes int64             `json:"doubtful_pushes,omitempty"`
+	Unreplayed     int64             `json:"unreplayed_streams,omitempty"` // how often a resume could not replay a topic's pushes
 	Violations     []check.Violation `json:"violations"`
 	Exceeded       []string          `json:"exceeded,omitempty"` // limits that were exceeded, see [Limits]
 	LogErrors      int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
@@ -234,6 +237,7 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	sum := t.Sum()
 	took := sum.Took.Histogram()
 	r.Answer = took.Latency()
+	r.Succeeded = sum.Succeeded.Histogram().Latency()
 	r.AllCalls = slices.Concat(sum.Took, sum.Outside).Histogram().Latency()
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
@@ -342,6 +346,7 @@ func (r *Report) Add(other *Report) {
 	r.Unfinished += other.Unfinished
 	r.LeftEarly += other.LeftEarly
 	r.DoubtfulPushes += other.DoubtfulPushes
+	r.Unreplayed += other.Unreplayed
 	r.HasTurns = r.HasTurns || other.HasTurns
 	r.LoginsPerSecond += other.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {

@@ -61,7 +61,7 @@ func (r *Report) writeResults(line func(name, format string, args ...any)) {
 
 	r.writeScenarioDetails(line)
 	for _, f := range r.Faults {
-		line("fault", "%s at %d s: %s", f.Fault, f.At, f.describeWaits(r.Players))
+		line("fault", "%s at %d s: %s", f.Fault, f.At, f.describeWaits(r))
 	}
 	if r.Reconnect != nil {
 		line("reconnect", "%v", *r.Reconnect)
@@ -100,14 +100,17 @@ func (r *Report) writeResults(line func(name, format string, args ...any)) {
 }
 
 // describeWaits says how long the players waited. Those who made no call did not wait, but that does not show that they were served.
-func (o Outage) describeWaits(players int) string {
+func (o Outage) describeWaits(r *Report) string {
 	if o.Measured == 0 {
 		return "not measured, because no player made a call after it"
 	}
 
 	text := fmt.Sprintf("%s players waited longer than %v: %v", formatCount(o.Players), noticeableWait, o.Waited)
-	if silent := int64(players) - o.Measured; silent > 0 {
+	if silent := int64(r.Players) - o.Measured; silent > 0 {
 		text += "; " + formatCount(silent) + " made no call after it"
+	}
+	if r.Scenario != "show" { // only its bots know when a push is due
+		text += "; waits for pushes are not measured"
 	}
 	return text
 }

@@ -75,7 +75,10 @@ func (r *Report) NotChecked() (list []string) {
 	}
 	if r.DoubtfulPushes > 0 {
 		list = append(list, "the order of pushes in "+countOf(r.DoubtfulPushes, "case")+
-			", which a repeated join, a network partition or a power cut can explain")
+			", which a repeated join, a lost session, a network partition or a power cut can explain")
+	}
+	if r.Unreplayed > 0 {
+		list = append(list, "the pushes that a resume could not replay, in "+countOf(r.Unreplayed, "case"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.NotJudged)) {
 		list = append(list, name+" in "+countOf(r.NotJudged[name], "case")+", because the load generator ran late")

@@ -48,6 +48,15 @@ func TestVerdict_ClaimsOnlyWhatWasChecked(t *testing.T) {
 		"wrong. No call was made during the stages.":       func(r *Report, _ *Limits) { noCalls(r) },
 		"wrong. No call of the stages succeeded.":          func(r *Report, _ *Limits) { r.Codes = map[string]int64{"too_late": 100} },
 		"because 7 players left the loop early.":           func(r *Report, _ *Limits) { r.LeftEarly = 7 },
+		"FAILED: the p99 latency is 500 ms for the calls that succeeded": func(r *Report, l *Limits) {
+			r.Succeeded = measure.Latency{Count: 1, P99: 500}
+			l.P99 = 50 * time.Millisecond
+		},
+		`FAILED: 3 results lost; the check "sums" has no samples`: func(r *Report, l *Limits) {
+			violation(check.MoneyLost)(r, l)
+			r.Checks[0] = Check{Name: "sums", Unknown: 2}
+		},
+		"Not checked: the pushes that a resume could not replay, in 2 cases.": func(r *Report, _ *Limits) { r.Unreplayed = 2 },
 		"FAILED: --max-p99 has no samples": func(r *Report, l *Limits) {
 			noCalls(r)
 			l.P99 = time.Hour

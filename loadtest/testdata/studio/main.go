@@ -30,25 +30,31 @@ func (h *hall) draw(c *game.RoomContext, _ game.None) (hall, error) {
 
 func (h *hall) peek(*game.RoomContext, game.None) (hall, error) { return *h, nil }
 
-func (c *card) mark(_ *game.PlayerContext, in wish) (card, error) {
+// marked differs from card, so that a proxy can tell the replies to mark from those to read.
+type marked struct{ Marked int }
+
+func (c *card) mark(_ *game.PlayerContext, in wish) (marked, error) {
 	c.Marks++
 	switch in.Bug {
 	case "slow":
 		time.Sleep(30 * time.Millisecond)
 	case "slow-refusal":
 		time.Sleep(30 * time.Millisecond)
-		return *c, game.Refuse(protocol.CodeTooLate, "the next number is out")
+		return marked{}, game.Refuse(protocol.CodeTooLate, "the next number is out")
 	case "drop":
 		c.Marks--
 	case "double":
 		c.Marks++
 	}
-	return *c, nil
+	return marked{Marked: c.Marks}, nil
 }
 
 func (c *card) read(_ *game.PlayerContext, in wish) (card, error) {
-	if in.Bug == "unreadable" {
+	switch in.Bug {
+	case "unreadable":
 		return *c, game.Refuse(protocol.CodeInternal, "out of order")
+	case "slow-read":
+		time.Sleep(30 * time.Millisecond)
 	}
 	return *c, nil
 }
@@ -130,6 +136,21 @@ func playLate(ctx context.Context, p *loadtest.Player) error {
 	return nil
 }
 
+// playVisits logs in anew in each turn, or verifies its card.
+func playVisits(ctx context.Context, p *loadtest.Player) error {
+	if err := p.Login(ctx, client.Options{}); err != nil {
+		return err
+	}
+	for turn := range p.Turns(ctx) {
+		if bug == "" {
+			p.Login(turn, client.Options{})
+		} else {
+			p.Verify(turn, "card:", "read", wish{bug}, card{})
+		}
+	}
+	return nil
+}
+
 // playIdle takes its turns, and waits for a push that never comes.
 func playIdle(ctx context.Context, p *loadtest.Player) error {
 	if err := p.Login(ctx, client.Options{}); err != nil {
@@ -153,6 +174,7 @@ func main() {
 		Extensions: []gamed.Extension{loadcmd.New(
 			loadtest.Scenario{Name: "bingo", Play: playBingo, Flags: addFlags, Players: 4, Stages: "2s:40, 1s:0"},
 			loadtest.Scenario{Name: "late", Play: playLate, Flags: addFlags, Players: 4, Stages: "1s:40"},
+			loadtest.Scenario{Name: "visits", Play: playVisits, Flags: addFlags, Players: 4, Stages: "2s:4, 1s:0"},
 			loadtest.Scenario{Name: "idle", Play: playIdle, Players: 4, Stages: "1s:40"},
 		)},
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/base/wait"
+	"gamed/protocol"
 )
 
 // Unsent is the code of a call that was due but never sent, because the player was still waiting for earlier replies at the end.
@@ -24,8 +25,8 @@ const simultaneous = 500 * time.Millisecond
 type Meter struct {
 	onSecond func(Second) // gets each second when it is over
 	// Histograms of the current second.
-	took, outside, late, logins, resumes *Histogram
-	sent, received                       atomic.Int64 // bytes of the current second
+	took, succeeded, outside, late, logins, resumes *Histogram
+	sent, received                                  atomic.Int64 // bytes of the current second
 
 	faults atomic.Pointer[[]time.Time] // when each was injected; replaced under mu
 	pauses pauseLog
@@ -46,8 +47,8 @@ func NewMeter(onSecond func(Second)) *Meter {
 	if onSecond == nil {
 		onSecond = func(Second) {}
 	}
-	return &Meter{onSecond: onSecond, took: NewHistogram(), outside: NewHistogram(), late: NewHistogram(), logins: NewHistogram(),
-		resumes: NewHistogram(), events: map[eventKey]*eventMeter{}}
+	return &Meter{onSecond: onSecond, took: NewHistogram(), succeeded: NewHistogram(), outside: NewHistogram(), late: NewHistogram(),
+		logins: NewHistogram(), resumes: NewHistogram(), events: map[eventKey]*eventMeter{}}
 }
 
 // Start begins the first second. The returned function ends the last one.
@@ -91,6 +92,7 @@ func (m *Meter) finishSecond(end time.Time) {
 	s := m.current
 	s.Faults = m.takeFaultsBefore(end)
 	s.Took = m.took.Take()
+	s.Succeeded = m.succeeded.Take()
 	s.Outside = m.outside.Take()
 	s.Late = m.late.Take()
 	s.Logins = m.logins.Take()
@@ -255,6 +257,9 @@ func (p *Player) Done(due time.Time, code, node string) {
 	now := time.Now()
 	m := p.meter
 	m.took.Add(now.Sub(due))
+	if code == string(protocol.CodeOK) {
+		m.succeeded.Add(now.Sub(due))
+	}
 	p.recordFaultWait(due, now)
 
 	m.mu.Lock()

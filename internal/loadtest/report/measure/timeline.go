@@ -9,11 +9,15 @@ type Second struct {
 	Codes   map[string]int64 `json:"codes,omitempty"` // calls by outcome
 	Nodes   map[string]int64 `json:"nodes,omitempty"` // calls by the node that the player was connected to
 	Faults  []string         `json:"faults,omitempty"`
-	Took    Bins             `json:"took,omitempty"`    // how long the calls took, from the moment when each was due
-	Outside Bins             `json:"outside,omitempty"` // how long the calls before and after the stages took; no other field counts them
-	Late    Bins             `json:"late,omitempty"`    // how late the generator began calls that it could have begun in time
-	Logins  Bins             `json:"logins,omitempty"`
-	Resumes Bins             `json:"resumes,omitempty"`
+	Took    Bins             `json:"took,omitempty"` // how long the calls took, from the moment when each was due
+
+	// Succeeded is the part of Took whose code was ok.
+	Succeeded Bins `json:"succeeded,omitempty"`
+
+	Outside Bins `json:"outside,omitempty"` // how long the calls before and after the stages took; no other field counts them
+	Late    Bins `json:"late,omitempty"`    // how late the generator began calls that it could have begun in time
+	Logins  Bins `json:"logins,omitempty"`
+	Resumes Bins `json:"resumes,omitempty"`
 
 	Sent     int64 `json:"sent,omitempty"`     // bytes that the players wrote
 	Received int64 `json:"received,omitempty"` // bytes that the players read
@@ -38,6 +42,7 @@ func (s *Second) merge(other Second) {
 	s.Codes = sumCounts(s.Codes, other.Codes)
 	s.Nodes = sumCounts(s.Nodes, other.Nodes)
 	s.Took = mergeBins(s.Took, other.Took)
+	s.Succeeded = mergeBins(s.Succeeded, other.Succeeded)
 	s.Outside = mergeBins(s.Outside, other.Outside)
 	s.Late = mergeBins(s.Late, other.Late)
 	s.Logins = mergeBins(s.Logins, other.Logins)
