@@ -26,7 +26,7 @@ import (
 
 // TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of the profile "more".
 func TestDrills(t *testing.T) {
-	tier.Require(t, tier.Full) // .ci/run runs it in a separate step, in parallel with the CPU-bound steps
+	tier.Require(t, tier.Full)
 	s := startStack(t, "PLAYERS=200", "HOLD=9")
 	s.env = append(s.env, "PROMETHEUS="+prometheus(t, "4s", s.admin[:]))
 	for _, drill := range []string{"crash", "silent", "split", "drain", "outage", "powercut"} {

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [build, test, load, kubernetes, lint, govulncheck, fuzz, drills, race, generate]
+        step: [build, test, load, kubernetes, lint, govulncheck, fuzz, race, generate]
     uses: ./.github/workflows/run.yml
     with:
       step: ${{ matrix.step }}
