@@ -75,12 +75,13 @@ $(GOBIN)/gotestsum:
 
 RACE := -race -tags integration,pebblegozstd
 
-# Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
-# race detector's runtime (Go 1.26.8). The games, consensus, placement and deliver start no goroutine.
-# A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
-NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/conformance %/consensus %/placement %/deliver
-NO_RACE += %/upgrades %/verdict %/mutants
-RACE_PACKAGES = $(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list -tags integration ./...))
+# The race detector runs the packages whose code or tests start a goroutine, or use a lock or an atomic.
+CONCURRENCY := ^[[:space:]]*go [a-zA-Z]|\.Go\b|AfterFunc|"sync(/atomic)?"
+CONCURRENT = $(patsubst .%/,$(shell go list -m)%,$(dir $(shell grep -rlE --include='*.go' '$(CONCURRENCY)' .)))
+# It leaves out the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed
+# the race detector's runtime (Go 1.26.8). A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
+NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/conformance %/upgrades %/sim %/odds
+RACE_PACKAGES = $(filter-out $(NO_RACE),$(filter $(CONCURRENT),$(shell go list -tags integration ./...)))
 race:
 	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' $(RACE_PACKAGES)
 
