@@ -103,12 +103,15 @@ soak: ## MINUTES (10) of random faults under load; looks for leaks; prints its s
 P99 = $(if $(filter full,$(GAMED_TIER)),--max-p99 $(1))
 LOAD := bin/gamed load
 override LOAD_FLAGS := $(if $(GAMED_SEED),--seed $(GAMED_SEED)) $(LOAD_FLAGS)
-loadtest: build ## short load tests: a show and deposits with a kill, chat, logins
-	$(LOAD) show --players 500 --generators 2 --questions 4 --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
+loadtest: build ## short load tests: a show over islands with a kill, chat, logins
 	$(LOAD) show --kind elimination --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)
-	$(LOAD) bank --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) chat --stages 4s:200 $(call P99,250ms) --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) connect-storm --players 1000 --stages 2s:500 $(call P99,500ms) --max-errors 0.1% $(LOAD_FLAGS)
+# The tests already check that these two are exact after a kill. Only their latency is news.
+ifeq ($(GAMED_TIER),full)
+	$(LOAD) show --players 500 --generators 2 --questions 4 --fault '2s:kill n2' --max-p99 1s --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) bank --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' --max-p99 1s --max-errors 0.1% $(LOAD_FLAGS)
+endif
 
 # ALONE runs a command in a new network, where that is allowed. Otherwise Docker's firewall remembers each connection, and its table fills up.
 ALONE = $(if $(shell unshare -rn ip link set lo up 2>/dev/null && echo works),unshare -rn sh -c 'ip link set lo up && exec "$$@"' --)
