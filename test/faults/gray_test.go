@@ -19,30 +19,21 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestSlowNode_LatencyRecovers measures the p99 of deposits through the healthy nodes, before a gray failure and 30 s after its start.
+// TestSlowNode_LatencyRecovers starves one node of CPU time. It measures the p99 of deposits through the healthy nodes, before the fault
+// and 30 s after its start. TestSimGray_SlowLeaderHandsOver in test/sim has the other kinds of slowness.
 func TestSlowNode_LatencyRecovers(t *testing.T) {
 	tier.Require(t, tier.Full)
-	for name, begin := range map[string]func(w *world) (restore func(), err error){
-		"disk": func(w *world) (func(), error) { return w.slowDownSyncs("c", 800*time.Millisecond) },
-		"cpu":  func(w *world) (func(), error) { return w.starve("c") },
-		"loss": func(w *world) (func(), error) {
-			return func() { w.must(w.lab.Cut()) }, w.lab.Cut(lossyLinks("c", w.nodes.Names())...)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := withStore(t, "files", 3, 0)
-			healthy := s.measureDeposits(10 * time.Second)
-			restore, err := begin(s.world)
-			s.must(err)
-			defer restore()
+	s := withStore(t, "files", 3, 0)
+	healthy := s.measureDeposits(10 * time.Second)
+	restore, err := s.starve("c")
+	s.must(err)
+	defer restore()
 
-			during := s.measureDeposits(ailingLimit)
-			after := s.measureDeposits(10 * time.Second)
-			t.Logf("p99 of a deposit: %v when healthy, %v in the first %v, %v afterwards", healthy, during, ailingLimit, after)
-			s.must(s.checkOwnsNothing("c", "a"))
-			tier.ReportTime(t, "the p99 of a deposit while the fault lasts", after, 3*healthy)
-		})
-	}
+	during := s.measureDeposits(ailingLimit)
+	after := s.measureDeposits(10 * time.Second)
+	t.Logf("p99 of a deposit: %v when healthy, %v in the first %v, %v afterwards", healthy, during, ailingLimit, after)
+	s.must(s.checkOwnsNothing("c", "a"))
+	tier.ReportTime(t, "the p99 of a deposit while the fault lasts", after, 3*healthy)
 }
 
 // measureDeposits lets 20 players of the nodes a and b deposit for a time, and returns the p99.

@@ -4,7 +4,6 @@ package faults
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -14,45 +13,37 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestLoss drops packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At every loss rate
-// accounts must stay exact, and rooms must stay exact and in order.
+// TestLoss drops a tenth of the packets in all directions. No node may be declared dead, and no partition may move. Accounts must stay
+// exact, and rooms must stay exact and in order. TestSimHeavyLoss in internal/cluster drops a third.
 func TestLoss(t *testing.T) {
-	t.Parallel()
-	for _, percent := range []int{10, 30} {
-		t.Run(fmt.Sprintf("%d percent", percent), func(t *testing.T) {
-			if percent != 10 {
-				tier.Require(t, tier.Full)
-			}
+	const percent = 10
+	w := build(t, size(3, 5), 0, cluster.NodesOptions{})
+	var changes []change
+	w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
+		stop := w.watch(ctx, "a")
+		var hosts [][]string
+		for _, name := range w.nodes.Names() {
+			hosts = append(hosts, []string{name})
+		}
 
-			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
-			var changes []change
-			w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
-				stop := w.watch(ctx, "a")
-				var hosts [][]string
-				for _, name := range w.nodes.Names() {
-					hosts = append(hosts, []string{name})
-				}
+		cuts := netlab.Split(hosts...)
+		for i := range cuts {
+			cuts[i].Percent = percent
+		}
+		if err := w.lab.Cut(cuts...); err != nil {
+			return err
+		}
 
-				cuts := netlab.Split(hosts...)
-				for i := range cuts {
-					cuts[i].Percent = percent
-				}
-				if err := w.lab.Cut(cuts...); err != nil {
-					return err
-				}
+		w.note("%d percent of the packets are lost", percent)
+		wait.Sleep(ctx, size(8*time.Second, time.Minute))
+		changes = stop()
+		return w.heal(ctx)
+	})
 
-				w.note("%d percent of the packets are lost", percent)
-				wait.Sleep(ctx, size(8*time.Second, time.Minute))
-				changes = stop()
-				return w.heal(ctx)
-			})
-
-			often := most(movesBetweenNodes(changes), 10*time.Second)
-			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
-			mustStay := percent <= 10 && tier.IsFull() // on a busy machine the delays add to those of TCP
-			if mustStay && len(changes) > 0 || len(often) > 2 {
-				t.Errorf("too many owner changes in 10 s: %v", often)
-			}
-		})
+	often := most(movesBetweenNodes(changes), 10*time.Second)
+	w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
+	mustStay := tier.IsFull() // on a busy machine the delays add to those of TCP
+	if mustStay && len(changes) > 0 || len(often) > 2 {
+		t.Errorf("too many owner changes in 10 s: %v", often)
 	}
 }

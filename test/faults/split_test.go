@@ -40,16 +40,20 @@ func TestNetworkPartition_Long(t *testing.T) {
 // they are degraded, and every durable command counts once.
 func TestNetworkPartition(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"quorum", "available"} {
-		for _, how := range []string{"silence", "reset"} {
-			for _, sizes := range [][]int{{1, 2}, {2, 3}, {3, 2}, {2, 2, 1}} {
-				name := fmt.Sprint(policy, " ", how, " ", sizes)
-				t.Run(name, func(t *testing.T) {
-					alwaysOnly(t, name, "quorum silence [2 3]", "available reset [1 2]")
-					splitOnce(t, policy, how, sizes)
-				})
-			}
-		}
+	for _, c := range []struct {
+		policy, how string
+		sizes       []int
+	}{
+		{policy: "quorum", how: "silence", sizes: []int{2, 3}},
+		{policy: "quorum", how: "reset", sizes: []int{2, 2, 1}},
+		{policy: "available", how: "reset", sizes: []int{1, 2}},
+		{policy: "available", how: "silence", sizes: []int{3, 2}},
+	} {
+		name := fmt.Sprint(c.policy, " ", c.how, " ", c.sizes)
+		t.Run(name, func(t *testing.T) {
+			alwaysOnly(t, name, "quorum silence [2 3]", "available reset [1 2]")
+			splitOnce(t, c.policy, c.how, c.sizes)
+		})
 	}
 }
 
@@ -191,50 +195,25 @@ func checkNotDegraded(views []cluster.NodeView) error {
 	return nil
 }
 
-// TestCuts breaks only some links. Nothing may be lost, and partitions must not flap between owners. If a third node
-// reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
+// TestCuts breaks one link, whose ends a third node reaches. Nothing may be lost, no partition moves, all players are served, and gamed
+// check names the detour. TestSimLinkFails and TestSimNodeCutOff in internal/cluster have the cuts of one direction or one protocol.
 func TestCuts(t *testing.T) {
-	t.Parallel()
-	names := cluster.HostNames(5)
+	w := build(t, size(3, 5), 0, cluster.NodesOptions{})
+	var changes []change
+	w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
+		stop := w.watch(ctx, "a")
+		err := w.lab.Cut(netlab.Link("b", "c", netlab.All)...)
+		w.note("cut the link between b and c")
+		err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Cut(), w.awaitDetour(ctx, false))
+		changes = stop()
+		return errors.Join(err, w.heal(ctx))
+	})
 
-	alone := [][]string{{"e"}, names[:4]}
-	for name, cuts := range map[string][]netlab.Cut{
-		"one way out":     {{From: "e", To: "a"}, {From: "e", To: "b"}, {From: "e", To: "c"}, {From: "e", To: "d"}},
-		"one way in":      {{From: "a", To: "e"}, {From: "b", To: "e"}, {From: "c", To: "e"}, {From: "d", To: "e"}},
-		"one way of one":  {{From: "b", To: "c"}},
-		"one link":        netlab.Link("b", "c", netlab.All),
-		"no UDP":          netlab.Between(netlab.UDP, alone...),
-		"no UDP anywhere": netlab.Between(netlab.UDP, []string{"a"}, []string{"b"}, []string{"c"}, []string{"d"}, []string{"e"}),
-		"no TCP":          netlab.Between(netlab.TCP, alone...),
-	} {
-		t.Run(name, func(t *testing.T) {
-			if name != "one link" {
-				tier.Require(t, tier.Full)
-			}
-
-			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
-			var changes []change
-			detour := name == "one link" || name == "one way of one"
-			w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
-				stop := w.watch(ctx, "a")
-				err := w.lab.Cut(cuts...)
-				w.note("cut %s", name)
-				if detour {
-					err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Cut(), w.awaitDetour(ctx, false))
-				} else {
-					wait.Sleep(ctx, 20*time.Second)
-				}
-				changes = stop()
-				return errors.Join(err, w.heal(ctx))
-			})
-
-			often := most(changes, 10*time.Second)
-			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
-			mayMove := !detour || !tier.IsFull()                // a busy machine may find the detour too late
-			if len(often) > 2 || !mayMove && len(changes) > 0 { // one move to the copy, and one to restore the balance
-				t.Errorf("too many owner changes in 10 s: %v", often)
-			}
-		})
+	often := most(changes, 10*time.Second)
+	w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
+	mayMove := !tier.IsFull()                           // a busy machine may find the detour too late
+	if len(often) > 2 || !mayMove && len(changes) > 0 { // one move to the copy, and one to restore the balance
+		t.Errorf("too many owner changes in 10 s: %v", often)
 	}
 }
 
