@@ -149,7 +149,7 @@ func (p *partition) trackFork(t *shard.Table) {
 // askToUndoFork repeats its request until a version check arrives. The owner ignores the repetitions, because they name an old stream.
 func (p *partition) askToUndoFork(now time.Time) {
 	if p.acceptsUpdatesFrom(p.ownerNode, p.fork.stream) && !now.Before(p.fork.askAt) {
-		p.fork.askAt = now.Add(answerTimeout)
+		p.fork.askAt = now.Add(AnswerTimeout)
 		_ = p.sendSyncMessage(p.ownerNode, &syncMessage{Round: p.fork.stream, Restart: &restartRequest{}})
 	}
 }

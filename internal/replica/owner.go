@@ -94,10 +94,10 @@ const (
 	pageSent
 )
 
-const (
-	answerTimeout = time.Second // a follower that does not reply within this time is probed
-	maxRetries    = 3           // limits the exponential backoff, which spares an overloaded node
-)
+// AnswerTimeout is how long a follower may take to reply before it is probed. It doubles with each probe.
+const AnswerTimeout = time.Second
+
+const maxRetries = 3 // limits the exponential backoff, which spares an overloaded node
 
 // applyTableAsOwner applies a table that names this node as the owner. old is the partition's assignment in the table before.
 //
@@ -315,7 +315,7 @@ func (p *partition) retryOrUpdateFollowers(now time.Time) {
 		case f.phase == streamBroken:
 			p.restartReplicationStream(f)
 		case f.owesAnswer():
-			if silent >= answerTimeout<<f.retries {
+			if silent >= AnswerTimeout<<f.retries {
 				p.handleSilence(f, now)
 			}
 		case f.phase == streamLive && p.needsProgressUpdate(f, silent):
@@ -348,7 +348,7 @@ func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool
 	}
 
 	switch {
-	case p.parent.opt.Store == store.InMemory || silence < answerTimeout:
+	case p.parent.opt.Store == store.InMemory || silence < AnswerTimeout:
 		return false
 	case f.confirmed.term < p.assignment.Term || f.lastProgress.isRestored != p.isRestored:
 		return true

@@ -234,7 +234,7 @@ func TestBusyPartition_LostCheckReplyEndsRound(t *testing.T) {
 	for ref := range uint64(6) {
 		w.open[2+ref] = simKeys[1]
 		owner.command(simKeys[1], 2+ref)
-		w.now = w.now.Add(answerTimeout / 2)
+		w.now = w.now.Add(AnswerTimeout / 2)
 		owner.ps.Tick(w.now)
 		w.feed(owner, copy)
 	}
@@ -253,7 +253,7 @@ func TestBusyPartition_LostListingEndsRound(t *testing.T) {
 
 	for ref := range uint64(3) {
 		w.send(owner, 1+ref)
-		w.now = w.now.Add(answerTimeout / 2)
+		w.now = w.now.Add(AnswerTimeout / 2)
 		w.feed(owner, copy)
 		owner.ps.Tick(w.now)
 	}
@@ -319,7 +319,7 @@ func TestStream_RecoversFromAnyLoss(t *testing.T) {
 				continue
 			}
 			w.pass(copy, owner)
-			w.now = w.now.Add(answerTimeout << maxRetries)
+			w.now = w.now.Add(AnswerTimeout << maxRetries)
 			owner.ps.Tick(w.now)
 		}
 

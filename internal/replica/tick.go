@@ -92,7 +92,7 @@ func (p *partition) tick(now time.Time) {
 		p.evictDeletedRecords()
 		p.evictFetchedRecords()
 		p.updateFlush()
-	} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
+	} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= AnswerTimeout {
 		p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner
 		p.askToRepeatVersionCheck()
 	} else if !p.copy.hasReportedDiskFailure && p.isDiskFailing() {

@@ -19,9 +19,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"go.uber.org/goleak"
 
+	"gamed/internal/base/timing"
+	"gamed/internal/base/wait"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
@@ -282,6 +285,9 @@ func (w *world) mayWipe(n *node) bool {
 	return w.cfg.HasDir && isAtRest && hasAllDisks && t.Settled && len(t.Voters()) >= 3 && (w.database != nil || w.isReplaceable(n))
 }
 
+// clogTime is how long the fault "clog" lasts.
+const clogTime = 2 * time.Second
+
 // do injects or repairs one fault. See TestSimScripts for the syntax.
 func (w *world) do(line string) {
 	w.logf("> %s", line)
@@ -364,7 +370,7 @@ func (w *world) do(line string) {
 		}
 	case "clog":
 		for _, e := range at(1).ends {
-			e.full = w.now() + 2*time.Second
+			e.full = w.now() + clogTime
 		}
 	case "mend":
 		clear(w.cuts)
@@ -518,12 +524,22 @@ func TestSimRoom_WaitsForLease(t *testing.T) {
 
 // Half of all replies to a draining node are lost for 2 s, and its link to node 1 breaks. The drain must still finish soon.
 func TestSimDrain_LosesReplies(t *testing.T) {
+	// Among 700 partitions that are copied, one may have the worst luck. An early loss doubles its timeout. At the end of the fault it loses
+	// the reply to its listing, which takes two timeouts, and the confirmation of a change, which doubles the second.
+	const lastRetry = clogTime + 2*replica.AnswerTimeout + 4*replica.AnswerTimeout
+	// The new copy is reported and gets a table, the old one is dropped in another, and the other nodes report that they have that one.
+	const limit = lastRetry + 4*wait.Tick + 2*consensus.MinTableInterval + 2*timing.Heartbeat
+
 	for _, kind := range kinds {
-		seeds(t, 1, 100, func(w *world) {
-			w.play("nodes 3 available " + kind + "\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
-			if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {
-				w.fail("the drain has not finished after 7 s")
-			}
+		t.Run(kind, func(t *testing.T) {
+			seeds(t, 1, 100, func(w *world) {
+				w.build(3, 1, false, kind)
+				deadline := w.now() + limit
+				w.play("0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
+				if !w.run(deadline-w.now(), func() bool { return w.slots[2].dead }) {
+					w.fail("the drain has not finished after %v", limit)
+				}
+			})
 		})
 	}
 }

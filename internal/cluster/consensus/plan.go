@@ -24,13 +24,15 @@ import (
 //
 // After a crash the next table only turns copies into owners, so that players wait as briefly as possible.
 
+// MinTableInterval is the minimum time between two tables, unless a member has gone.
+const MinTableInterval = 150 * time.Millisecond
+
 const (
-	minTableInterval = 150 * time.Millisecond // minimum time between two tables, unless a member has gone
-	crashDelay       = 10 * time.Millisecond  // nodes that die together should leave in one table
-	joinDelay        = 100 * time.Millisecond // and those that start together should join in one
-	formingWait      = time.Second            // how long a cluster that is forming waits for more than the expected nodes
-	warmHolderWait   = 30 * time.Second       // wait for a silent replica that may have the state in memory, before using the store
-	returnWait       = 5 * time.Minute        // how long a member that has stopped or crashed keeps its place, see isExpectedBack
+	crashDelay     = 10 * time.Millisecond  // nodes that die together should leave in one table
+	joinDelay      = 100 * time.Millisecond // and those that start together should join in one
+	formingWait    = time.Second            // how long a cluster that is forming waits for more than the expected nodes
+	warmHolderWait = 30 * time.Second       // wait for a silent replica that may have the state in memory, before using the store
+	returnWait     = 5 * time.Minute        // how long a member that has stopped or crashed keeps its place, see isExpectedBack
 
 	// Each table makes all nodes visit their partitions, and all rooms repeat their open requests. In an overload, a quick series of tables
 	// would take the CPU time that reconnecting players need. Rebalancing only slows down, because a new node may be what ends the overload.
@@ -129,10 +131,10 @@ func (m *Machine) proposeNextTable() {
 // rebalanceInterval returns the minimum time between the last table and one that moves partitions a step on.
 func (d *tableDraft) rebalanceInterval() time.Duration {
 	if !d.machine.areMostPeersOverloaded() || d.hasPressingChanges() {
-		return minTableInterval
+		return MinTableInterval
 	}
 	entities := d.machine.entitiesPerPartition * shard.Partitions
-	return min(max(time.Duration(entities)*overloadedIntervalPerEntity, minTableInterval), maxOverloadedInterval)
+	return min(max(time.Duration(entities)*overloadedIntervalPerEntity, MinTableInterval), maxOverloadedInterval)
 }
 
 // hasPressingChanges reports whether the members change, a draining or slow member has partitions to hand over, or a partition has no copy.
