@@ -299,4 +299,13 @@ var mutants = []mutant{
 		folder:  "internal/part",
 		tests:   "TestBegin_ResetsWholeOutcome",
 	},
+	{
+		name:    "raft-answers-before-saving",
+		promise: "No crash, pause, network partition, restart or stray disk undoes it",
+		file:    "internal/cluster/consensus/raft.go",
+		old:     "mustSave || ready.MustSync ||",
+		new:     "mustSave ||",
+		folder:  "test/sim",
+		tests:   "TestSimRestart_MovesNothing",
+	},
 }

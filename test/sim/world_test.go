@@ -101,6 +101,7 @@ type world struct {
 // disk is a data directory.
 type disk struct {
 	log   []byte
+	raft  savedRaft // what log contains
 	files *storetest.Memory
 	gray  grayFault // the gray fault of the disk's machine
 
@@ -446,6 +447,7 @@ func (n *node) step(ev consensus.Event) {
 			n.core.Install(a.Table)
 			n.later(func() { n.step(consensus.Installed{}) })
 		case consensus.Send:
+			n.checkRaftMessage(a.Message)
 			n.tell(a.To, consensus.MessageReceived{From: n.id, Message: a.Message})
 		case consensus.Lease:
 			n.lease = a.Until
@@ -477,7 +479,12 @@ func (n *node) later(job func()) {
 // save writes the log. A crash may come between the write and its confirmation.
 func (n *node) save(log []byte) {
 	n.later(func() {
-		n.w.disks[n.slot].log = log
+		d := n.w.disks[n.slot]
+		d.log = log
+		var err error
+		if d.raft, err = parseSavedRaft(log); err != nil {
+			n.w.fail("decoding a Raft log: %v", err)
+		}
 		n.Submit(consensus.Saved{})
 	})
 	n.jobs[len(n.jobs)-1].at += n.gray().syncTime
