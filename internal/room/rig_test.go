@@ -258,6 +258,22 @@ func (r *club) OnCall(c *part.Context, m *part.Message) {
 	case "step":
 		r.n++
 		c.Changed()
+	case "enter": // joins without a push
+		addSender(c)
+	case "group":
+		if c.Roster.SetGroup(me, f.Text("text")) {
+			c.AddEffect(part.Effect{Kind: part.EffectGroup, Name: me})
+		}
+	case "except":
+		announce(c, part.Effect{Name: me})
+	case "send":
+		announce(c, part.Effect{Address: part.Address{Player: f.Text("text")}})
+	case "to":
+		announce(c, part.Effect{Group: f.Text("text"), Name: me})
+	case "latest":
+		announce(c, part.Effect{Class: part.ClassLatest, Key: f.Text("text")})
+	case "droppable":
+		announce(c, part.Effect{Class: part.ClassDroppable, Name: me})
 	case "news":
 		c.PublishStanding(r.Standing(c), false)
 	case "collect":
@@ -307,6 +323,14 @@ func removeMember(c *part.Context, player string) {
 	if c.Roster.Remove(player) {
 		c.AddEffect(part.Effect{Kind: part.EffectLeft, Name: player})
 	}
+}
+
+// announce pushes outside the stream. push has the receivers and the class.
+func announce(c *part.Context, push part.Effect) {
+	push.Kind = part.EffectSend
+	push.Event = "moved"
+	push.Payload = part.EmptyMap
+	c.AddEffect(push)
 }
 
 // tellOthers pushes an event about a player to the other members, outside the stream.

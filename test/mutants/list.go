@@ -308,4 +308,13 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimRestart_MovesNothing",
 	},
+	{
+		name:    "first-mover-never-marked",
+		promise: "reach a connected member",
+		file:    "internal/room/groups.go",
+		old:     "excepted := r.members.byName[except]\n\tr.members.areAllMarked = excepted == nil || excepted.gotTargetedPush",
+		new:     "r.members.areAllMarked = true",
+		folder:  "internal/room",
+		tests:   "TestPush_MarksEveryReceiver",
+	},
 }
