@@ -317,4 +317,13 @@ var mutants = []mutant{
 		folder:  "internal/room",
 		tests:   "TestPush_MarksEveryReceiver",
 	},
+	{
+		name:    "backup-lets-outcomes-pass",
+		promise: "counts money in transit once",
+		file:    "internal/core/backuphold.go",
+		old:     " && e.Kind != envelope.Delivered {",
+		new:     " {",
+		folder:  "test/sim",
+		tests:   "TestSimBackup_",
+	},
 }
