@@ -326,4 +326,13 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimBackup_",
 	},
+	{
+		name:    "old-witness-ignored",
+		promise: "the other two of three serve everybody within 30 s",
+		file:    "internal/cluster/health/pinger.go",
+		old:     "(o.Boot == 0 || o.Boot == m.Node.Boot)",
+		new:     "o.Boot == m.Node.Boot",
+		folder:  "test/sim",
+		tests:   "TestSimOldNode_",
+	},
 }

@@ -235,6 +235,7 @@ func TestSimGray_RandomFaults(t *testing.T) {
 			menu = append(menu, "gray A "+fault)
 		}
 		w.build(3+w.rnd.IntN(3), 0, true, []string{"files", "files", "database+dirs"}[w.rnd.IntN(3)])
+		w.mayMakeNodeOld()
 		w.makeFaults(menu, 10)
 
 		w.do("mend")

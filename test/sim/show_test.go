@@ -90,6 +90,7 @@ func TestSimShow_CheatersAndFaults(t *testing.T) {
 func (w *world) playShow(faults int) {
 	w.minDelay = time.Duration([]int{0, 0, 30, 70, 140}[w.rnd.IntN(5)]) * time.Millisecond
 	w.buildCluster(3, 0, true, []string{"files", "database+dirs"}[w.rnd.IntN(2)])
+	w.mayMakeNodeOld()
 	w.actors = append(w.actors, w.dismissPlayersWithoutLease)
 
 	s := &liveShow{w: w, host: w.addPhone("host", pick(w.rnd, "trivia:live", "trivia:live..3"), 0)}

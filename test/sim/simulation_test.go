@@ -68,7 +68,7 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 // simulate runs a scenario, repairs all faults and checks the invariants. The same seed always gives the same trace.
 func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
-	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
+	w := &world{rnd: stream(1), noise: stream(2), versions: stream(4), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
 		sessionTTL: 10 * time.Minute, idleTimeout: time.Second, replyTimeout: 90 * time.Second, messages: map[envelope.Kind]int{},
 		reached: map[string]bool{}, durableDisks: 1}
 	w.resetBounds()
@@ -415,6 +415,7 @@ func (w *world) hurt(faults int) {
 
 	w.slow = step << r.IntN(4)
 	w.build(nodes, min(1+r.IntN(4)/3, nodes-1), r.IntN(3) > 0, kinds[r.IntN(len(kinds))])
+	w.mayMakeNodeOld()
 	w.addListeners()
 	w.makeFaults(menu, faults)
 }

@@ -49,6 +49,8 @@ type world struct {
 
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays
+	versions    *rand.Rand // for the choice of old
+	old         oldNode
 	cfg         consensus.Config
 	sessionTTL  time.Duration
 	slow        time.Duration // the longest delay of a link
@@ -354,6 +356,7 @@ func (n *node) receive(from shard.NodeID, encoded []byte) {
 	if n.w.drops != nil && n.w.drops(&e) {
 		return
 	}
+	n.w.old.editEnvelope(from, n.id, &e)
 	n.w.logEnvelope(from.Name+" to "+n.id.Name, &e)
 	n.core.Receive(from, &e)
 }
@@ -438,6 +441,11 @@ func (n *node) beat() {
 }
 
 func (n *node) step(ev consensus.Event) {
+	if report, ok := ev.(consensus.ReportReceived); ok {
+		n.w.old.editReport(n.id, &report)
+		ev = report
+	}
+
 	for _, a := range n.machine.Step(n.w.now(), ev) {
 		switch a := a.(type) {
 		case consensus.Install:
