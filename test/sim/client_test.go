@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
@@ -36,13 +37,17 @@ type client struct {
 	offset    uint64            // last offset received in the lobby's stream
 	heard     map[string]uint64 // the ref of each sender's last chat message
 	words     map[string]bool
-	said      []string // acknowledged chat messages
-	refused   uint64   // calls up to this ref may be out of order, because one was rejected and retried
-	busy      uint64   // the last call that hit a full queue; its rejection may hit one too
-	missed    bool
-	isVisitor bool  // it sends BYE after its calls, and reconnects later
-	deposits  int64 // number of acknowledged deposits
-	unknown   int64 // deposits whose session was lost before their reply
+	said      []message // acknowledged chat messages
+	refused   uint64    // calls up to this ref may be out of order, because one was rejected and retried
+	busy      uint64    // the last call that hit a full queue; its rejection may hit one too
+	isVisitor bool      // it sends BYE after its calls, and reconnects later
+	deposits  int64     // number of acknowledged deposits
+	unknown   int64     // deposits whose session was lost before their reply
+
+	joined   span          // the call with which it has joined the lobby
+	loginAt  time.Duration // when it began its session
+	pushedAt time.Duration // when it last got a push of the lobby's stream
+	missed   missedPushes
 
 	connects     int
 	degraded     []bool // the values of the push "degraded", in order
@@ -50,6 +55,20 @@ type client struct {
 	memberCount  int64  // lobby members, from the last reply to "who"
 
 	want, balance int64 // the expected balance, and the last one that the server reported
+}
+
+// missedPushes describes when a client last got "state" instead of pushes. The zero value means never.
+type missedPushes struct {
+	at           time.Duration
+	after        uint64 // the client's offset before
+	isAcrossFork bool
+	isDueToFork  bool // also if the fork was earlier
+}
+
+// message is a line of the chat.
+type message struct {
+	text   string
+	during span // from its call until the reply
 }
 
 type call struct {
@@ -220,7 +239,9 @@ func (c *client) connect(n *node) {
 	c.conn = w.newConn(c.name, n)
 
 	h := wire.Hello{Session: c.session, Attempt: w.numbers}
-	if c.session != "" {
+	if c.session == "" {
+		c.loginAt = w.now()
+	} else {
 		h.Ref = c.ref
 		h.Seen = []wire.Seen{{Topic: lobby, Offset: c.offset}}
 	}
@@ -247,7 +268,7 @@ func (c *client) read() {
 
 	if !k.welcomed {
 		f, _ := wire.ParseWelcome(welcome[wire.LengthSize:])
-		if c.session != "" && c.session != f.Session && !(c.isVisitor && w.forks) {
+		if c.session != "" && c.session != f.Session && !(c.isVisitor && w.hasForkSince(c.loginAt)) {
 			w.fail("%s has lost its session", c.name)
 		}
 		k.welcomed = true
@@ -305,11 +326,13 @@ func (c *client) answered(r wire.Reply) {
 	case r.Status == protocol.CodeSessionLost && c.isVisitor:
 		c.unknown += o.amount
 	case r.Status != protocol.CodeOK:
-		if o.event != "say" || !c.w.forks {
+		if isExplained := c.w.hasForkSince(o.made) || c.mayHaveLostSeat(); o.event != "say" || !isExplained {
 			c.w.fail("%s: %s (ref %d) returned %s, want ok", c.name, o.event, o.ref, r.Status)
 		}
 	case o.event == "say":
-		c.said = append(c.said, fmt.Sprint(c.name, " ", o.ref))
+		c.said = append(c.said, message{text: fmt.Sprint(c.name, " ", o.ref), during: span{from: o.made, until: c.w.now()}})
+	case o.event == "join":
+		c.joined = span{from: o.made, until: c.w.now()}
 	case o.event == "balance":
 		c.balance = f.Int("balance")
 	default:
@@ -327,7 +350,7 @@ func (c *client) judgeBalance(o *call, balance int64) {
 		least++
 		c.deposits++
 	}
-	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.ServesWhenCutOff && c.w.forks)
+	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.ServesWhenCutOff && c.w.hasForkSince(o.made))
 	if balance%transferred < least && !mayBeStale {
 		c.w.fail("%s: %s (ref %d) shows %d deposits, want at least the %d acknowledged", c.name, o.event, o.ref, balance%transferred, least)
 	}
@@ -342,38 +365,68 @@ func (c *client) judgeBalance(o *call, balance int64) {
 	})
 }
 
-// pushed checks the lobby's stream: no gaps, no duplicates, and each sender's messages in order. After data loss it may rewind.
+// pushed checks the lobby's stream: no gaps, no duplicates, and each sender's messages in order. Across a fork it may rewind.
 func (c *client) pushed(p wire.Push) {
 	w := c.w
-	before := c.offset
-	if p.Offset == 0 {
+	if p.Offset == 0 && string(p.Event) != "state" { // a fork may have undone the whole stream
 		return
 	}
 
 	c.logf("push %d %s", p.Offset, p.Event)
-	c.offset = p.Offset
-	if w.forks || string(p.Event) == "state" {
-		c.missed = true
-		return
-	}
-	if before != 0 && p.Offset != before+1 {
-		w.fail("%s received offset %d after %d, want consecutive offsets", c.name, p.Offset, before)
-	}
-	if string(p.Event) != "said" {
+	before, isAcrossFork := c.offset, w.hasForkSince(c.pushedAt)
+	c.offset, c.pushedAt = p.Offset, w.now()
+	if string(p.Event) == "state" {
+		c.checkState(before, isAcrossFork)
 		return
 	}
 
-	f := part.Payload(p.Payload).Fields()
-	word := f.Text("text")
+	if before != 0 && p.Offset != before+1 && !isAcrossFork {
+		w.fail("%s received offset %d after %d, want consecutive offsets", c.name, p.Offset, before)
+	}
+	if string(p.Event) == "said" {
+		f := part.Payload(p.Payload).Fields()
+		c.checkOrder(f.Text("text"))
+	}
+}
+
+// checkState checks that a fork or the length of the history explains why the client gets "state" instead of the pushes after an offset.
+func (c *client) checkState(after uint64, isAcrossFork bool) {
+	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
+	// The room cannot tell whether the offset of the next resume is one that the fork undid. If it assumes so, it remembers that offset.
+	seemsUndone := c.missed.isAcrossFork || c.missed.isDueToFork && after == c.missed.after
+	if !isBeyondHistory && !isAcrossFork && !seemsUndone {
+		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)
+	}
+	c.missed = missedPushes{at: c.w.now(), after: after, isAcrossFork: isAcrossFork, isDueToFork: isAcrossFork || seemsUndone}
+}
+
+func (c *client) checkOrder(word string) {
+	w := c.w
 	name, number, _ := strings.Cut(word, " ")
 	ref, _ := strconv.ParseUint(number, 10, 64)
 	speaker := w.clients[slices.IndexFunc(w.clients, func(o *client) bool { return o.name == name })]
 	refused := max(speaker.refused, speaker.busy)
 
-	if c.words[word] || ref < c.heard[name] && ref > refused {
+	if isWrong := c.words[word] || ref < c.heard[name] && ref > refused; isWrong && !speaker.wasSaidNearFork(word, ref) {
 		w.fail("%s received %q after ref %d (duplicate: %v), want each message once and in order", c.name, word, c.heard[name], c.words[word])
 	}
 
 	c.words[word] = true
 	c.heard[name] = ref
 }
+
+func (c *client) wasSaidNearFork(word string, ref uint64) bool {
+	return slices.ContainsFunc(c.said, func(m message) bool { return m.text == word && c.w.forks.overlap(m.during) }) ||
+		slices.ContainsFunc(c.open, func(o *call) bool { return o.ref == ref && c.w.hasForkSince(o.made) })
+}
+
+// hasLost reports whether an acknowledged message has not arrived, and neither "state" nor a fork explains that.
+func (c *client) hasLost(m message) bool {
+	isReplacedByState := m.during.from < c.missed.at
+	return !c.words[m.text] && !c.isVisitor && !isReplacedByState && !c.w.forks.overlap(m.during) && !c.mayHaveLostSeat()
+}
+
+// mayHaveLostSeat reports whether a fork may have undone the client's join of the lobby.
+func (c *client) mayHaveLostSeat() bool { return c.w.forks.overlap(c.joined) }
+
+func (c *client) hasMissed() bool { return c.missed.at != 0 }

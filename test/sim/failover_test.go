@@ -74,8 +74,9 @@ func possibleBacklog(clients []*client) int {
 // checkUndisturbed fails the run if a client had to reconnect, to retry a call or to reload the lobby.
 func (w *world) checkUndisturbed(clients []*client) {
 	for _, c := range clients {
-		if c.connects != 1 || c.refused != 0 || c.missed {
-			w.fail("%s: %d connections, last retried ref %d, missed pushes: %v; want 1, 0, false", c.name, c.connects, c.refused, c.missed)
+		if c.connects != 1 || c.refused != 0 || c.hasMissed() {
+			w.fail("%s: %d connections, last retried ref %d, missed pushes: %v; want 1, 0, false",
+				c.name, c.connects, c.refused, c.hasMissed())
 		}
 	}
 }
@@ -113,8 +114,8 @@ func TestSimFailover_ClientsOfLostGatewayResume(t *testing.T) {
 			w.settle()
 
 			for _, c := range members { // the client itself checks that it has kept its session
-				if c.connects < 2 || c.missed {
-					w.fail("%s: %d connections, missed pushes: %v; want a resume without a gap", c.name, c.connects, c.missed)
+				if c.connects < 2 || c.hasMissed() {
+					w.fail("%s: %d connections, missed pushes: %v; want a resume without a gap", c.name, c.connects, c.hasMissed())
 				}
 			}
 		})
@@ -141,7 +142,7 @@ func TestSimFailover_LinkBreaksDuringResume(t *testing.T) {
 			w.run(time.Second, nil)
 		}
 
-		if slices.ContainsFunc(members, func(c *client) bool { return c.missed }) {
+		if slices.ContainsFunc(members, func(c *client) bool { return c.hasMissed() }) {
 			w.fail("a client has missed pushes")
 		}
 	})

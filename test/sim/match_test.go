@@ -48,7 +48,8 @@ type match struct {
 // member is a player who stays until the end of a match.
 type member struct {
 	*phone
-	calls    []int // the acknowledged calls that the player part's ledger must have
+	since    time.Duration // when its match began
+	calls    []int         // the acknowledged calls that the player part's ledger must have
 	promised []promise
 	notes    map[swarm.Note]bool
 	stateAt  int64 // View.At of the last "state"
@@ -89,7 +90,7 @@ func (m *match) play() {
 }
 
 func (m *match) addMember(name string, latency time.Duration) *member {
-	p := &member{phone: m.w.addPhone(name, "", latency), notes: map[swarm.Note]bool{}}
+	p := &member{phone: m.w.addPhone(name, "", latency), since: m.w.now(), notes: map[swarm.Note]bool{}}
 	p.onPush = p.handlePush
 	m.members = append(m.members, p)
 	return p
@@ -168,7 +169,7 @@ func (m *match) findRoom() (topic string) {
 		for _, p := range m.members {
 			m.request(p.phone, swarm.Matched+":", "queue", struct{ Party []string }{Party: m.names()})
 		}
-		m.await("the match of "+first.name, func() bool { return first.topic != "" || first.missedOwnAt != 0 || m.w.forks })
+		m.await("the match of "+first.name, func() bool { return first.topic != "" || first.missedOwnAt != 0 || m.isForked() })
 		return first.topic
 	default:
 		labels := game.Labels{"match": fmt.Sprint(m.number)}
@@ -178,9 +179,12 @@ func (m *match) findRoom() (topic string) {
 	}
 }
 
+// isForked reports whether the match may have lost an acknowledged change.
+func (m *match) isForked() bool { return m.w.hasForkSince(m.members[0].since) }
+
 // failUnlessForked is for promises that hold only while no acknowledged change may have been lost.
 func (m *match) failUnlessForked(format string, args ...any) {
-	if !m.w.forks {
+	if !m.isForked() {
 		m.w.fail("match %d: %s", m.number, fmt.Sprintf(format, args...))
 	}
 }
@@ -295,7 +299,7 @@ func (p *member) checkOffset(push wire.Push) {
 	if string(push.Event) != "state" {
 		want++
 	}
-	isChecked := hasJoined && p.sockets == 1 && !p.w.forks
+	isChecked := hasJoined && p.sockets == 1 && !p.w.hasForkSince(p.since)
 	if isChecked && string(push.Topic) == p.topic && push.Offset != 0 && push.Offset != want {
 		p.w.fail("%s got %s with offset %d, want %d", p.name, push.Event, push.Offset, want)
 	}
@@ -335,7 +339,7 @@ func (m *match) missingEffects() (missing []string) {
 	for _, p := range m.members {
 		ledger := m.readLedger(p.phone, p.topic, "player_ledger")
 		missing = append(missing, m.checkLedger(envelope.PlayerPrefix+p.name, ledger, p.calls)...)
-		if m.w.forks {
+		if m.isForked() {
 			continue
 		}
 
@@ -345,7 +349,7 @@ func (m *match) missingEffects() (missing []string) {
 			votes[round] += n
 		}
 	}
-	if m.w.forks {
+	if m.isForked() {
 		return missing
 	}
 

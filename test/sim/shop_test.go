@@ -195,6 +195,5 @@ func (c *client) sleep(d time.Duration) {
 	if k := c.conn; k != nil && k.node.runs() {
 		c.disconnect(d)
 		c.refused = c.ref
-		c.missed = true
 	}
 }

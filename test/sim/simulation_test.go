@@ -234,9 +234,8 @@ func (w *world) wrong() string {
 			return wrong
 		}
 		for _, speaker := range w.clients {
-			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks &&
-				!c.isVisitor {
-				return fmt.Sprintf("%s has not received the acknowledged message %q", c.name, speaker.said[i])
+			if i := slices.IndexFunc(speaker.said, c.hasLost); i >= 0 {
+				return fmt.Sprintf("%s has not received the acknowledged message %q", c.name, speaker.said[i].text)
 			}
 		}
 	}
@@ -322,6 +321,7 @@ func (w *world) do(line string) {
 		}
 	case "store-down":
 		w.disks[at(1).slot].files.SetDown(true)
+		w.disks[at(1).slot].isFailing = true
 		if w.database != nil {
 			w.database.SetDown(true)
 		}
@@ -343,6 +343,7 @@ func (w *world) do(line string) {
 		}
 	case "slow-disk":
 		w.disks[at(1).slot].files.SetSlow(3 * time.Second)
+		w.disks[at(1).slot].isFailing = true
 	case "drain", "stop":
 		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 1 {
 			n.draining = true
@@ -381,6 +382,7 @@ func (w *world) do(line string) {
 			d.files.SetDown(false)
 			d.files.SetSlow(0)
 			d.gray = grayFault{}
+			d.isFailing = false
 		}
 		w.resets = false
 		if w.database != nil {

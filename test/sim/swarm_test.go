@@ -147,7 +147,8 @@ func (w *world) checkLivelock() {
 func (w *world) endFaults() {
 	w.do("mend")
 	w.settle()
-	if w.forks { // a player may have lost replies that a room keeps until 128 further calls, and the real bound leaves room for those
+	// A player may have lost replies that a room keeps until 128 further calls, and the real bound leaves room for those.
+	if w.forks.hasAny() {
 		w.setBound(outcome.MaxPerCaller, outcome.MaxPerCaller.Default)
 	}
 	w.isFaulty = false

@@ -54,10 +54,10 @@ type world struct {
 	cfg         consensus.Config
 	sessionTTL  time.Duration
 	slow        time.Duration // the longest delay of a link
-	forks       bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
-	guesses     bool          // a live node may have been declared dead, which allows stale reads
-	hasOutages  bool          // a fault other than a graceful stop was injected, so an entity may be unreachable for long
-	letters     sync.Map      // the names of the calls whose task "mail" has run
+	forks       forks
+	guesses     bool     // a live node may have been declared dead, which allows stale reads
+	hasOutages  bool     // a fault other than a graceful stop was injected, so an entity may be unreachable for long
+	letters     sync.Map // the names of the calls whose task "mail" has run
 	database    *storetest.Memory
 	disks       []*disk // indexed by slot
 	resets      bool    // a cut link resets connections instead of dropping packets
@@ -107,6 +107,7 @@ type disk struct {
 	files *storetest.Memory
 	gray  grayFault // the gray fault of the disk's machine
 
+	isFailing bool // it is down or takes seconds, and so may the database
 	isSpoiled bool
 	lostAt    time.Duration // when it was last wiped or corrupted
 	restore   func()        // rolls the files back to the last start of their node
@@ -129,6 +130,7 @@ type node struct {
 	stop       func()
 	memory     *budget.Budget // nil: there is no limit
 	busyUntil  time.Duration  // when its core has done the work so far
+	isCutOff   bool           // according to its last table
 	isCordoned bool           // it is drained, but keeps running
 	ends       map[shard.NodeID]*end
 	events     []consensus.Event
@@ -451,7 +453,8 @@ func (n *node) step(ev consensus.Event) {
 		case consensus.Install:
 			n.w.tables++
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
-			n.w.forks = n.w.forks || a.Table.IsCutOff
+			n.isCutOff = a.Table.IsCutOff
+			n.w.watchForks()
 			n.core.Install(a.Table)
 			n.later(func() { n.step(consensus.Installed{}) })
 		case consensus.Send:
@@ -467,7 +470,9 @@ func (n *node) step(ev consensus.Event) {
 			n.later(func() { n.step(a.Execute(context.Background(), n.w.database)) })
 		case consensus.Notice:
 			n.w.logf("%s: %s", n.id.Name, a.Text)
-			n.w.forks = n.w.forks || a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0
+			if a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0 {
+				n.w.forks.add(n.w.forks.safeUntil, n.w.now())
+			}
 		case consensus.Stop:
 			n.w.logf("%s exits: %v", n.id.Name, a.Err)
 			if n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
@@ -673,6 +678,7 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 
 		w.links = slices.DeleteFunc(w.links, func(l *link) bool { return l.ends[0].closed && l.ends[1].closed })
 		w.scheduler.runUntilIdle()
+		w.watchForks()
 		for _, c := range w.clients {
 			c.act()
 		}

@@ -1,0 +1,76 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/base/timing"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// A fork loses changes that are not durable: partitions start from the store, or a node that is cut off serves a history that it will
+// discard. A check may excuse only what was going on near a fork.
+
+const (
+	persistTime = time.Second  // a healthy store has a change after this time
+	rejoinTime  = timing.Lease // after a fork, the time until all nodes have the table, and have discarded their own history
+)
+
+type span struct{ from, until time.Duration }
+
+// forks records when changes may have been lost.
+type forks struct {
+	spans       []span
+	healthyFrom time.Duration // since then the lobby's changes can be persisted
+	safeUntil   time.Duration // the lobby's changes until then are persisted
+}
+
+func (f *forks) hasAny() bool { return len(f.spans) > 0 }
+
+// add records a fork that has lost the changes since from.
+func (f *forks) add(from, now time.Duration) {
+	if last := len(f.spans) - 1; last >= 0 && from <= f.spans[last].until {
+		f.spans[last] = span{from: min(from, f.spans[last].from), until: now + rejoinTime}
+		return
+	}
+	f.spans = append(f.spans, span{from: from, until: now + rejoinTime})
+}
+
+func (f *forks) overlap(during span) bool {
+	return slices.ContainsFunc(f.spans, func(s span) bool { return s.from <= during.until && during.from <= s.until })
+}
+
+// hasForkSince reports whether a fork can explain what has happened from then until now.
+func (w *world) hasForkSince(then time.Duration) bool {
+	return w.forks.overlap(span{from: then, until: w.now()})
+}
+
+// watchForks is called in each step, and for each new table.
+func (w *world) watchForks() {
+	f, now := &w.forks, w.now()
+	if slices.ContainsFunc(w.slots, func(n *node) bool { return !n.dead && n.isCutOff }) {
+		f.add(now, now)
+	}
+
+	if !slices.ContainsFunc(w.slots, (*node).canPersistLobby) || slices.ContainsFunc(w.disks, (*disk).isImpaired) {
+		f.healthyFrom = now
+	} else if now-f.healthyFrom > persistTime {
+		f.safeUntil = now - persistTime
+	}
+}
+
+// canPersistLobby reports whether n owns the lobby, and reaches its copies. A database gets only what all copies have.
+func (n *node) canPersistLobby() bool {
+	w, partition := n.w, shard.PartitionOf(envelope.RoomKey(lobby))
+	if !n.runs() || n.isCutOff || w.now() >= n.lease || !n.core.Router.Owns(partition) {
+		return false
+	}
+
+	return !slices.ContainsFunc(n.core.Router.Table().NodesWithRole(shard.Copy, partition), func(holder shard.NodeID) bool {
+		e := n.ends[holder]
+		return e == nil || !e.other.node.runs() || !w.passes(n, e.other.node, e.link.via) || w.now() < max(e.full, e.other.full)
+	})
+}
+
+func (d *disk) isImpaired() bool { return d.isFailing || d.gray.syncTime > 0 }
