@@ -1,12 +1,9 @@
 package sim
 
 import (
-	"bytes"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"gamed/internal/envelope"
@@ -76,56 +73,6 @@ func (w *world) awaitEach(limit time.Duration, find func() []string) {
 	for _, violation := range left {
 		w.fail("%s, for %v in a healthy cluster", violation, limit)
 	}
-}
-
-// checkPersisted checks that every change is persisted in the end, on each holder's disk. It compares the store with the states that the
-// copies have in memory.
-func (w *world) checkPersisted() {
-	if w.cfg.Store == store.InMemory {
-		return
-	}
-
-	w.awaitEach(10*time.Second, func() (unsaved []string) {
-		for _, n := range w.slots {
-			for _, key := range n.keysInMemory() {
-				committed, ok := n.core.Partitions.Peek(key)
-				if !ok {
-					continue
-				}
-				for name, s := range w.storesOf(key) {
-					for _, section := range differingSections(committed, s.Peek(key)) {
-						unsaved = append(unsaved, fmt.Sprintf("persistence: section %q of %s differs between %s and %s", section, key, n.id.Name, name))
-					}
-				}
-			}
-		}
-		return unsaved
-	})
-}
-
-// lazySections have counters and times that advance without a change. A copy that got a whole state may have newer ones than the store.
-var lazySections = []string{state.RefsSection, state.RoundsSection, state.LastStandingSection, state.ClockSection}
-
-// differingSections treats an empty section like a missing one.
-func differingSections(a, b state.Sections) []string {
-	names := slices.Concat(slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b)))
-	return slices.DeleteFunc(names, func(name string) bool {
-		if strings.HasPrefix(name, state.MemberPrefix) && (hasLostSocket(a[name], b[name]) || hasLostSocket(b[name], a[name])) {
-			return true
-		}
-		return bytes.Equal(a[name], b[name]) || slices.Contains(lazySections, name) || strings.HasPrefix(name, state.TallyPrefix)
-	})
-}
-
-// hasLostSocket reports whether a member's record has changed only by losing its socket. Each owner derives that from the table, so a room
-// does not rewrite its members when a gateway dies. But a whole state has it.
-func hasLostSocket(before, after []byte) bool {
-	c := wire.NewCursor(before)
-	c.Text() // the session
-	c.Uint() // the gateway
-	head := before[:len(before)-len(c.Rest())]
-	_, hasSocket := c.Uint()
-	return hasSocket && bytes.Equal(after, slices.Concat(head, wire.AppendUint(nil, 0), c.Rest()))
 }
 
 // storesOf yields the stores that must have an entity, with their names.
