@@ -263,6 +263,26 @@ func TestBusyPartition_LostListingEndsRound(t *testing.T) {
 	}
 }
 
+// A lost listing takes one timeout until the probe, and one after it. The second must be no longer than the first.
+func TestListing_LossDoublesBackoffOnce(t *testing.T) {
+	w, owner, copy := copied()
+	p := owner.ps.lockPartition(simPart) // that ends its idleness
+	f := p.owner.followers[0]
+	f.phase = streamCatchingUp
+	f.page = pageSent
+	f.sentBeforePage = f.sent
+	f.waitingSince = w.now
+	p.mu.Unlock()
+
+	w.stall(owner, AnswerTimeout)
+	w.pass(owner, copy)
+	w.pass(copy, owner)
+	w.stall(owner, AnswerTimeout)
+	if restarts := owner.ps.StreamRestarts(); restarts != 1 || f.retries != 1 {
+		t.Errorf("after two timeouts: %d restarts of the stream and %d doublings, want 1 and 1", restarts, f.retries)
+	}
+}
+
 // stall advances time for an owner, while no message arrives anywhere.
 func (w *partWorld) stall(owner *partNode, d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {

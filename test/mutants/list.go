@@ -335,4 +335,13 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimOldNode_",
 	},
+	{
+		name:    "lost-listing-doubles-backoff-twice",
+		promise: "drain, join, rolling restart",
+		file:    "internal/replica/owner.go",
+		old:     "!isFirstProbeOfListing {",
+		new:     "!isFirstProbeOfListing || true {",
+		folder:  "internal/replica",
+		tests:   "TestListing_LossDoublesBackoffOnce",
+	},
 }
