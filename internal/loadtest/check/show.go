@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/loadtest/report/measure"
 	"gamed/protocol"
 )
 
@@ -502,19 +501,24 @@ func (j *showJudge) checkRecoveryTimes() {
 		return
 	}
 
-	slices.SortFunc(probed, func(a, b *playerState) int { return cmp.Compare(a.Recovered, b.Recovered) })
-	p99 := probed[len(probed)*99/100]
-	worst := probed[len(probed)-1]
-	pause := time.Duration(j.Late.Max * float64(time.Millisecond))
-	if pause < measure.MinPause {
-		pause = 0
-	}
+	p99, worst := slowestBy(probed, (*playerState).recoveryWithoutPauses)
 	switch {
-	case p99.Recovered-pause > recoveryP99:
+	case p99.recoveryWithoutPauses() > recoveryP99:
 		j.Add(SlowRecovery, "the p99 recovery time is %v (%s)", p99.Recovered, p99.Name)
-	case worst.Recovered-pause > recoveryWorst:
+	case worst.recoveryWithoutPauses() > recoveryWorst:
 		j.Add(SlowRecovery, "%s took %v", worst.Name, worst.Recovered)
-	case p99.Recovered > recoveryP99 || worst.Recovered > recoveryWorst: // one pause of the generator can explain it
-		j.notJudged[checkRecovery] += int64(len(probed))
+	default:
+		p99, worst = slowestBy(probed, func(p *playerState) time.Duration { return p.Recovered })
+		if p99.Recovered > recoveryP99 || worst.Recovered > recoveryWorst { // the generator's pauses can explain it
+			j.notJudged[checkRecovery] += int64(len(probed))
+		}
 	}
+}
+
+func (p *playerState) recoveryWithoutPauses() time.Duration { return p.Recovered - p.PausedInRecovery }
+
+// slowestBy sorts the players.
+func slowestBy(players []*playerState, took func(*playerState) time.Duration) (p99, worst *playerState) {
+	slices.SortFunc(players, func(a, b *playerState) int { return cmp.Compare(took(a), took(b)) })
+	return players[len(players)*99/100], players[len(players)-1]
 }

@@ -76,6 +76,8 @@ type BotRecord struct {
 	Unprobed    bool // the player did not measure Recovered, see maxProbes
 	Reconnected time.Duration
 	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
+
+	PausedInRecovery time.Duration // the part of Recovered in which the player's generator stood still
 }
 
 // The roles of the finalists after a show.

@@ -261,7 +261,10 @@ func TestJudgeShow_RecoveryTime(t *testing.T) {
 		judged(t, c.took.String(), JudgeShow(r).Violations, c.want)
 
 		r.Late.Max = 5000
+		judged(t, c.took.String()+" and a pause at another time", JudgeShow(r).Violations, c.want)
+
 		r.Bots[3].Recovered += 5 * time.Second
+		r.Bots[3].PausedInRecovery = 5 * time.Second
 		judged(t, c.took.String()+" and a pause of the generator", JudgeShow(r).Violations, c.want)
 	}
 }

@@ -379,6 +379,7 @@ func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time, timeout t
 	if err == nil {
 		b.mu.Lock()
 		b.rec.Recovered = time.Since(killedAt)
+		b.rec.PausedInRecovery = b.meter.PausedTime(killedAt, killedAt.Add(b.rec.Recovered))
 		b.mu.Unlock()
 	}
 }

@@ -54,3 +54,8 @@ func (l *pauseLog) runningTime(since, now time.Time) time.Duration {
 	}
 	return running
 }
+
+// PausedTime returns how long this process stood still from since until now.
+func (m *Meter) PausedTime(since, now time.Time) time.Duration {
+	return now.Sub(since) - m.pauses.runningTime(since, now)
+}
