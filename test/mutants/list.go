@@ -344,4 +344,13 @@ var mutants = []mutant{
 		folder:  "internal/replica",
 		tests:   "TestListing_LossDoublesBackoffOnce",
 	},
+	{
+		name:    "result-is-two-seconds-late",
+		promise: "A show is fair",
+		file:    "internal/room/collect.go",
+		old:     "delete(co.running, request)\n\tco.start(w, request)",
+		new:     "co.add(request, w.Now().Add(2*time.Second))",
+		folder:  "test/sim",
+		tests:   "TestSimShow_ResultsAreOnTime",
+	},
 }

@@ -87,8 +87,17 @@ func TestSimShow_CheatersAndFaults(t *testing.T) {
 	seeds(t, 3, 1, func(w *world) { w.playShow(1 + w.rnd.IntN(2)) })
 }
 
+// Slow links explain many seconds. Without them, the checker finds a result that is 2 s late.
+func TestSimShow_ResultsAreOnTime(t *testing.T) {
+	seeds(t, 1, 10, func(w *world) { w.playShowWith(0, 0) })
+}
+
 func (w *world) playShow(faults int) {
-	w.minDelay = time.Duration([]int{0, 0, 30, 70, 140}[w.rnd.IntN(5)]) * time.Millisecond
+	w.playShowWith(faults, time.Duration([]int{0, 0, 30, 70, 140}[w.rnd.IntN(5)])*time.Millisecond)
+}
+
+func (w *world) playShowWith(faults int, linkDelay time.Duration) {
+	w.minDelay = linkDelay
 	w.buildCluster(3, 0, true, []string{"files", "database+dirs"}[w.rnd.IntN(2)])
 	w.mayMakeNodeOld()
 	w.actors = append(w.actors, w.dismissPlayersWithoutLease)
@@ -109,6 +118,7 @@ func (w *world) playShow(faults int) {
 func (s *liveShow) playRun(hasRulings bool, faults int) {
 	w := s.w
 	s.isOver = false
+	s.record.HasPromptNodes = faults == 0 && w.minDelay == 0
 	w.callAll("join", nil, s.phones()...)
 	w.run(time.Second+s.probeTime(), nil) // a power cut may undo the last second, and a show that had not begun
 	clear(s.questions[:])
@@ -373,7 +383,11 @@ func (c *contestant) completeRecord(s *script) {
 		r.Turns[i].GeneratorLag = c.unnoticedDelay()
 	}
 	for _, a := range r.Answers {
-		show.LagSamples = append(show.LagSamples, check.Span{From: a.Sent, To: a.Done})
+		sample := check.Span{From: a.Sent, To: a.Done}
+		if show.HasPromptNodes { // the phone's own network does not delay the room's probes
+			sample = check.Span{From: a.Sent.Add(c.latency), To: a.Done.Add(-c.latency)}
+		}
+		show.LagSamples = append(show.LagSamples, sample)
 	}
 	show.Bots = append(show.Bots, r)
 }

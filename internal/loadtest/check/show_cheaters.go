@@ -16,6 +16,8 @@ const (
 	outageTail = 15 * time.Second
 	// probeTolerance is how much slower the room's own clock probes may be than the slowest call that the test sampled.
 	probeTolerance = 500 * time.Millisecond
+	// promptProbeTolerance replaces it if the record has prompt nodes.
+	promptProbeTolerance = 100 * time.Millisecond
 )
 
 // CheaterRecord is what a hostile player answered, and what it had at the end.
@@ -96,6 +98,10 @@ func (r *ShowRecord) explainDelay(during Span) (outage, probe time.Duration) {
 		if isPartlyHidden || overlap(call, during) > 0 {
 			probe = max(probe, call.To.Sub(call.From)-overlap(call, faults))
 		}
+	}
+
+	if r.HasPromptNodes {
+		return outage, probe + promptProbeTolerance
 	}
 	return outage, probe + probeTolerance
 }

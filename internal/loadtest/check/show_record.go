@@ -31,6 +31,8 @@ type ShowRecord struct {
 	// HasExactTimes means that the record comes from a simulation. Even a press in the last moment must then count, and only
 	// Turn.GeneratorLag may cost points.
 	HasExactTimes bool
+	// HasPromptNodes means that the simulation has no faults and fast links. A result may then hardly be late.
+	HasPromptNodes bool
 
 	Cheaters   []*CheaterRecord // they are not among Bots
 	Faults     *Span            // from the first injected fault until the cluster had recovered from the last; nil: there was none
