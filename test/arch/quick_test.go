@@ -12,6 +12,9 @@ import (
 // smokeTest is the one file of the quick tier that may run a real node.
 const smokeTest = "internal/show/demo/smoke_test.go"
 
+// simulatorMain may start a process, because that only runs simulations in fake time.
+const simulatorMain = "test/sim/main_test.go"
+
 var (
 	integrationTag    = regexp.MustCompile(`\A//go:build integration( &&.*)?\n`)
 	commentOrLiteral  = regexp.MustCompile("//.*|`[^`]*`|" + `"(\\.|[^"\\\n])*"|'(\\.|[^'\\])+'`)
@@ -41,8 +44,9 @@ func checkQuickTier(file, source string) (findings []string) {
 
 	tests := testBody.FindAllStringSubmatch(code, -1)
 	isSmokeTest := file == smokeTest && len(tests) == 1
+	isSimulatorMain := file == simulatorMain && len(tests) == 0
 	isOnlyCompiled := path.Base(file) == "example_test.go" && len(tests) == 0 && !strings.Contains(source, "// Output:")
-	if integrationTag.MatchString(source) || isSmokeTest || isOnlyCompiled {
+	if integrationTag.MatchString(source) || isSmokeTest || isSimulatorMain || isOnlyCompiled {
 		return nil
 	}
 

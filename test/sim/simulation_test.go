@@ -7,8 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +15,6 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"go.uber.org/goleak"
 
 	"gamed/internal/base/timing"
 	"gamed/internal/base/wait"
@@ -36,14 +33,6 @@ var follow = flag.String("follow", "", "run one seed, and print its trace with t
 
 // followAll is the value of -follow that prints every byte that is sent.
 const followAll = "all"
-
-func TestMain(m *testing.M) {
-	if os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(1) // only one goroutine runs at a time, so a second thread would only cost wake-ups
-	}
-	debug.SetGCPercent(400)
-	goleak.VerifyTestMain(m)
-}
 
 // seeds runs f for the usual number of seeds. The full tier has 60 seeds; these and GAMED_MINUTES are divided by share.
 func seeds(t *testing.T, usual, share int, f func(w *world)) {
