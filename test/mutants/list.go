@@ -353,4 +353,22 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimShow_ResultsAreOnTime",
 	},
+	{
+		name:    "short-gap-is-not-replayed",
+		promise: "reach a connected member",
+		file:    "internal/entity/stream/stream.go",
+		old:     "if n > uint64(len(s.frames)) {",
+		new:     "if n > uint64(len(s.frames))/16 {",
+		folder:  "test/sim",
+		tests:   "TestSim$",
+	},
+	{
+		name:    "standing-number-is-not-persisted",
+		promise: "the last second of changes that are not durable",
+		file:    "internal/room/standing.go",
+		old:     "UnixMicro()))\n\ts.room.dirty |= dirtyStanding",
+		new:     "UnixMicro()))",
+		folder:  "test/sim",
+		tests:   "TestSimShow_ResultsAreOnTime",
+	},
 }
