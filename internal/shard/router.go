@@ -102,6 +102,12 @@ func (r *Router) ToNode(n NodeID, e *envelope.Envelope) error {
 		r.local.HandleForNode(r.self, e)
 		return nil
 	}
+
+	// A node that is cut off may still have a link to one of the majority. The terms of its rooms are made up, and may be higher than those
+	// of their real owners. A relay that saw one would ignore the real owner from then on.
+	if t := r.Table(); t.IsCutOff && e.Kind.ToRelay() && !t.Has(n) {
+		return ErrNoLink
+	}
 	return r.mesh.Send(n, e)
 }
 

@@ -337,3 +337,23 @@ func TestRouter_NeverReroutesCallsOrCasts(t *testing.T) {
 		t.Errorf("sends = %d, Route = %v; want 0 and nil", n.sent(), err)
 	}
 }
+
+func TestRouter_CutOffNodeDoesNotReachRelaysOfMajority(t *testing.T) {
+	_, nodes := newNet("self", "minority", "majority")
+	self, minority, majority := nodes[0], nodes[1], nodes[2]
+	self.router.Install(TableOf(5, majority.id, self.id, minority.id).CutOff([]NodeID{self.id, minority.id}))
+
+	for _, c := range []struct {
+		to   *node
+		kind envelope.Kind
+		want error
+	}{
+		{to: majority, kind: envelope.Position, want: ErrNoLink},
+		{to: majority, kind: envelope.NodeReply},
+		{to: minority, kind: envelope.Position},
+	} {
+		if err := self.router.ToNode(c.to.id, &envelope.Envelope{Kind: c.kind}); !errors.Is(err, c.want) {
+			t.Errorf("ToNode(%s, %v) = %v, want %v", c.to.id.Name, c.kind, err, c.want)
+		}
+	}
+}

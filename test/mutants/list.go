@@ -371,4 +371,13 @@ var mutants = []mutant{
 		folder:  "test/sim",
 		tests:   "TestSimShow_ResultsAreOnTime",
 	},
+	{
+		name:    "cut-off-room-silences-relay",
+		promise: "reach a connected member",
+		file:    "internal/shard/router.go",
+		old:     "t.IsCutOff && e.Kind.ToRelay() &&",
+		new:     "t.IsCutOff && false &&",
+		folder:  "internal/shard",
+		tests:   "TestRouter_CutOff",
+	},
 }
