@@ -1166,6 +1166,11 @@ components:
         boot:
           type: string
           description: differs after each start of the node; hexadecimal
+        degraded:
+          type: array
+          description: what it reports as wrong, although it may accept players
+          items:
+            type: string
         detours:
           type: array
           description: its indirect links, each as "PEER via NODE"
@@ -1196,6 +1201,9 @@ components:
           description: "its limit in bytes, or else the machine's memory; 0: not known"
         node:
           type: string
+        not_ready:
+          type: boolean
+          description: it reports that it accepts no players
         partitions:
           type: integer
           description: number of partitions that it owns

@@ -45,6 +45,7 @@ func (f *fake) Members(context.Context) []Member {
 	return []Member{{Node: "a", Boot: "1f", State: "alive", Addr: "127.0.0.1:7300", Partitions: 1021, Players: 1},
 		{Node: "b", State: "dead", Error: "no answer"}}
 }
+func (f *fake) ClusterFindings() []Finding { return nil }
 func (f *fake) Table() Table {
 	return Table{Term: 7, Hash: "ab", Partitions: []Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 7}}}
 }

@@ -8,7 +8,7 @@ import (
 
 func verdictOf(members ...Member) Verdict {
 	table := Table{Partitions: []Partition{{Owner: members[0].Node, Copies: []string{members[len(members)-1].Node}}}}
-	return NewVerdict(Readiness{Ready: true}, members, table, nil)
+	return NewVerdict(members, table, nil)
 }
 
 func TestFailover_RequiresMemoryHeadroom(t *testing.T) {

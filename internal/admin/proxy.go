@@ -14,10 +14,14 @@ const proxyLimitName = "proxy_connections"
 
 // limits returns the limits of this node, and that of the proxy which has forwarded the request.
 func (s *Server) limits(r *http.Request) []Limit {
-	limits := s.opt.Source.Limits()
+	return append(slices.Clip(s.opt.Source.Limits()), proxyLimits(r)...)
+}
+
+// proxyLimits returns the limit of the proxy which has forwarded the request, if that has reported one.
+func proxyLimits(r *http.Request) []Limit {
 	proxy := Limit{Name: proxyLimitName}
 	if _, err := fmt.Sscanf(r.Header.Get(proxyHeader), "%d/%d", &proxy.Used, &proxy.Limit); err != nil {
-		return limits
+		return nil
 	}
-	return append(slices.Clip(limits), proxy)
+	return []Limit{proxy}
 }

@@ -20,6 +20,8 @@ type Source interface {
 	Ready() (ok bool, reasons []string, degraded []string)
 	// Members returns all known nodes. If a node does not respond, its Error is set.
 	Members(ctx context.Context) []Member
+	// ClusterFindings returns the problems that every node knows, and that belong to none of them.
+	ClusterFindings() []Finding
 	Table() Table
 	// Trace records the handlers of a room or player on all nodes, until ctx is done. take returns the lines since its last call.
 	Trace(ctx context.Context, topicOrPlayer string) (take func() []TraceLine, err error)
@@ -99,6 +101,9 @@ type Member struct {
 
 	// The partition table lists the node as unresponsive. Its process may still respond, for example when its disk hangs.
 	IsLeftOut bool `json:"left_out,omitempty"`
+
+	IsNotReady bool     `json:"not_ready,omitempty"` // it reports that it accepts no players
+	Degraded   []string `json:"degraded,omitempty"`  // what it reports as wrong, although it may accept players
 
 	Memory         uint64 `json:"memory,omitempty"`          // bytes that the process needs
 	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its limit in bytes, or else the machine's memory; 0: not known

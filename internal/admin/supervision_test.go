@@ -48,7 +48,7 @@ func TestVerdict_CoversOtherNodes(t *testing.T) {
 		[]Limit{{Name: "connections", Limit: 10, Used: 9}, {Name: "connections_per_address", Limit: 5, Refusing: "raise it"},
 			{Name: "idle", Limit: 5, Used: -1}})
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive", Findings: theirs}}
-	v := NewVerdict(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
+	v := NewVerdict(members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
 	if v.Level != Warning || len(v.Notes) != 1 || len(v.Findings) != 3 || v.Findings[2].Text != "node b: the disk is full" {
 		t.Errorf("verdict = %+v, want a warning with 1 note and node b's 3 findings", v)
 	}
@@ -59,13 +59,13 @@ func TestVerdict_ListsRooms(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
 		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: stuckSeconds - 1, WaitsFor: "node a"}}}}
-	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Healthy ||
+	if v := NewVerdict(members, table, nil); v.Level != Healthy ||
 		len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
 		t.Errorf("verdict = %+v, want healthy with 2 rooms, trivia:x first", v)
 	}
 
 	members[1].Rooms[0].WaitingSeconds++
-	v := NewVerdict(Readiness{Ready: true}, members, table, nil)
+	v := NewVerdict(members, table, nil)
 	if v.Level != Warning || v.Findings[0].Text != "trivia:x (3 members) is stuck: it has waited 10 s for node a" {
 		t.Errorf("verdict = %+v, want a warning that trivia:x is stuck", v)
 	}
@@ -102,8 +102,8 @@ func TestVerdict_ShowsProbationOfDrainingNode(t *testing.T) {
 func TestVerdict_NamesUnhealthyNode(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive"},
-		{Node: "c", State: "alive", IsAiling: true, IsAsked: true, Findings: []Finding{{Level: Critical, Text: "its log is not saved"}}}}
-	v := NewVerdict(Readiness{Reasons: []string{"it is left out"}}, members, table, nil)
+		{Node: "c", State: "alive", IsAiling: true, IsNotReady: true, Findings: []Finding{{Level: Critical, Text: "its log is not saved"}}}}
+	v := NewVerdict(members, table, nil)
 	if v.Level != Warning || v.Title != "Node c is unhealthy" {
 		t.Errorf("verdict = %+v, want a warning whose title names node c", v)
 	}
@@ -115,7 +115,27 @@ func TestVerdict_ClientLimitsAreInformational(t *testing.T) {
 	limits := []Limit{{Name: "web_origins", Refusing: "name it"}, {Name: "guests_per_address_per_second", Limit: 10, Refusing: "raise it"},
 		{Name: "connections", Limit: 10, Used: 1, Refusing: "raise it"}, {Name: "connections_before_hello", Limit: 5, Used: 5},
 		{Name: "tls_handshakes", Limit: 5, Used: 5}}
-	if v := NewVerdict(Readiness{Ready: true}, members, table, limits); v.Level != Healthy || len(v.Notes) != 5 {
+	if v := NewVerdict(members, table, limitFindings(limits)); v.Level != Healthy || len(v.Notes) != 5 {
 		t.Errorf("verdict = %+v, want healthy with 5 notes", v)
+	}
+}
+
+func TestVerdict_CriticalWhenNoNodeIsReady(t *testing.T) {
+	notReady := func(name string) Member {
+		return Member{Node: name, State: "alive", IsNotReady: true, Findings: NodeFindings([]string{"its memory is full"}, nil, nil)}
+	}
+	if v := verdictOf(notReady("a"), Member{Node: "b", State: "alive"}); v.Level != Warning {
+		t.Errorf("with one ready node: verdict = %+v, want a warning", v)
+	}
+	if v := verdictOf(notReady("a"), notReady("b")); v.Level != Critical {
+		t.Errorf("without a ready node: verdict = %+v, want critical", v)
+	}
+}
+
+func TestVerdict_ShowsEachDegradedReasonOnce(t *testing.T) {
+	v := verdictOf(Member{Node: "a", State: "alive", IsAsked: true}, Member{Node: "b", State: "alive", Degraded: []string{"too few nodes"}},
+		Member{Node: "c", State: "alive", Degraded: []string{"too few nodes"}})
+	if len(v.Findings) != 1 || v.Findings[0].Text != "degraded: too few nodes" {
+		t.Errorf("findings = %+v, want the other nodes' reason once", v.Findings)
 	}
 }

@@ -58,24 +58,19 @@ func NotableRooms(rooms []Room) []Room {
 }
 
 func (s *Server) computeHealthVerdict(r *http.Request, _ None) (Verdict, error) {
-	ok, reasons, degraded := s.opt.Source.Ready()
-	return NewVerdict(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(r.Context()), s.opt.Source.Table(),
-		s.limits(r)), nil
+	source := s.opt.Source
+	return NewVerdict(source.Members(r.Context()), source.Table(), append(source.ClusterFindings(), limitFindings(proxyLimits(r))...)), nil
 }
 
-// NewVerdict checks everything that an operator should know about.
-func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) Verdict {
+// NewVerdict checks everything that an operator should know about. shared are the findings that belong to no single node. It treats the
+// node that was asked like any other, so nodes that see the same cluster give the same verdict.
+func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 	v := Verdict{Level: Healthy, Findings: []Finding{}}
 	addFinding := func(l Level, todo, format string, args ...any) {
 		v.add(Finding{Level: l, Text: fmt.Sprintf(format, args...), Todo: todo})
 	}
-	if !ready.Ready {
-		level := Critical
-		if slices.ContainsFunc(members, func(m Member) bool { return m.IsAsked && m.isRelieved() }) {
-			level = Warning
-		}
-		addFinding(level, "This node's log shows what it is waiting for.",
-			"the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
+	if !slices.ContainsFunc(members, func(m Member) bool { return m.isUp() && !m.IsNotReady }) {
+		addFinding(Critical, "", "no node that can be reached accepts players")
 	}
 
 	members = dropUnlinkedNewcomers(members, addFinding)
@@ -91,13 +86,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 
 	addDeadNodesFinding(dead, addFinding)
 	addTableFindings(members, table, alive, addFinding)
-	if len(v.Findings) == 0 { // otherwise another finding has said it already
-		for _, d := range ready.Degraded {
-			addFinding(Warning, "", "degraded: %s", d)
-		}
-	}
-
-	for _, f := range slices.Concat(limitFindings(limits), diagnoseFailoverMemory(members), diagnoseSettings(members)) {
+	for _, f := range slices.Concat(shared, diagnoseFailoverMemory(members), diagnoseSettings(members)) {
 		v.add(f)
 	}
 	for _, m := range members {
@@ -115,6 +104,12 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		if r.WaitingSeconds >= stuckSeconds {
 			addFinding(Warning, "Its players are waiting. Start the missing nodes, bridges or database; for a slow node see gamed node supervision.",
 				"%s (%s) is stuck: it has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
+		}
+	}
+
+	if len(v.Findings) == 0 { // otherwise another finding has said it already
+		for _, reason := range listDegradedReasons(members) {
+			addFinding(Warning, "", "degraded: %s", reason)
 		}
 	}
 
@@ -141,6 +136,15 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		}
 	}
 	return v
+}
+
+// listDegradedReasons returns each reason once, because most are about the whole cluster, and all nodes report them.
+func listDegradedReasons(members []Member) (reasons []string) {
+	for _, m := range members {
+		reasons = append(reasons, m.Degraded...)
+	}
+	slices.Sort(reasons)
+	return slices.Compact(reasons)
 }
 
 func (v *Verdict) add(f Finding) {

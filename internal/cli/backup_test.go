@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/games"
 	"gamed/internal/cli/catalog"
 	"gamed/internal/cli/cmdkit"
@@ -31,6 +32,15 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
+// cup has a timer whose push is too large, so its handler is undone.
+var cup = game.Game{Name: "cup", Room: game.RoomOf(
+	game.On("begin", func(_ *int, c *game.RoomContext, _ game.None) (game.None, error) {
+		c.After("end", time.Millisecond)
+		return game.None{}, nil
+	}, game.Anyone),
+	game.OnTimer("end", func(_ *int, c *game.RoomContext) { c.Broadcast("ranking", struct{ Scores []int }{Scores: make([]int, 5000)}) }),
+)}
+
 // testNode is a real node in the test's process.
 type testNode struct {
 	*node.Node
@@ -40,7 +50,7 @@ type testNode struct {
 
 func runNode(t *testing.T, cfg config.Config) *testNode {
 	t.Helper()
-	s, err := node.New(Program{Games: catalog.Of(append(games.All(), shop, league)...)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
+	s, err := node.New(Program{Games: catalog.Of(append(games.All(), shop, league, cup)...)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}

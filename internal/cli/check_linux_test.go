@@ -109,7 +109,7 @@ func TestCheck_OnlyPlayersFillNode(t *testing.T) {
 	awaitCommand(t, cmdkit.ExitProblem, "players use all connections", "health", "--admin", addr)
 	crowd[0].Abort()
 	awaitCommand(t, cmdkit.ExitOK, "ready", "health", "--admin", addr)
-	awaitCommand(t, cmdkit.ExitProblem, "! connections: 99 of 100", "check", "--admin", addr)
+	awaitCommand(t, cmdkit.ExitProblem, ": connections: 99 of 100", "check", "--admin", addr)
 }
 
 func TestCheck_NotReadyWhenMemoryIsFull(t *testing.T) {

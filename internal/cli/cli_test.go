@@ -259,9 +259,12 @@ func (s *source) Members(context.Context) []admin.Member {
 	if len(s.done) > 0 && s.left > 0 {
 		s.left--
 	}
-	return []admin.Member{{Node: "a", State: "alive", Addr: "127.0.0.1:7300", Partitions: 2, Players: 1},
+	_, notReady, _ := s.Ready()
+	findings := admin.NodeFindings(notReady, nil, s.limits)
+	return []admin.Member{{Node: "a", State: "alive", Addr: "127.0.0.1:7300", Partitions: 2, Players: 1, Findings: findings},
 		{Node: "b", State: "alive", Partitions: s.left}}
 }
+func (s *source) ClusterFindings() []admin.Finding { return nil }
 func (s *source) Table() admin.Table {
 	t := admin.Table{Term: 4, Hash: "cafe", Partitions: []admin.Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 4},
 		{Owner: "b", Copies: []string{"a"}, Filling: []string{}, Term: 3}}}

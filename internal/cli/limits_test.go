@@ -26,7 +26,7 @@ func TestCheck_ShowsLimits(t *testing.T) {
 
 		tm.run("check", "--limits")
 		text := tm.out.String()
-		if found := strings.Contains(text, "! "+tc.limits[0].Name+":"); found != tc.found {
+		if found := strings.Contains(text, "! node a: "+tc.limits[0].Name+":"); found != tc.found {
 			t.Errorf("%s: warning printed = %v, want %v:\n%s", name, found, tc.found, text)
 		}
 		for _, l := range tc.limits {

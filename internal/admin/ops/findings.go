@@ -34,19 +34,18 @@ func describeMemoryRefusals(memory *budget.Budget) string {
 	return "the players who use the most memory may not grow: " + advice
 }
 
-// diagnoseThisNode returns the problems of this node that other nodes cannot see.
-func (s *Service) diagnoseThisNode() []admin.Finding {
-	var notReady []string
-	if !s.opt.Draining() { // a drain needs no finding here, because the other nodes see it themselves
-		_, notReady = s.opt.Ready()
-	}
-	return slices.Concat(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.diagnoseSecretsGamesAndCluster(),
-		diagnosePendingWork(&s.core.Pending))
-}
+// ClusterFindings implements admin.Source.
+func (s *Service) ClusterFindings() []admin.Finding { return s.diagnoseQuarantines() }
 
-// diagnoseSecretsGamesAndCluster returns the findings of the node's other components: its secrets, its games and its cluster.
-func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
-	findings := append(s.opt.Findings(), s.diagnoseStatesAndDeliveries()...)
+// diagnoseThisNode returns the problems of this node that other nodes cannot see. It is their only source, also when this node is the one
+// that an operator asks. notReady says why the node accepts no players.
+func (s *Service) diagnoseThisNode(notReady []string) []admin.Finding {
+	if s.opt.Draining() { // a drain needs no finding here, because the other nodes see it themselves
+		notReady = nil
+	}
+
+	findings := slices.Concat(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.opt.Findings(),
+		s.diagnoseStatesAndDeliveries())
 	findings = append(findings, diagnoseSymptoms(s.core.Symptoms.Current(time.Now()), s.core.Players.Games)...)
 	if s.guard.IsReporterDown() {
 		findings = append(findings, admin.Finding{Level: admin.Note,
@@ -62,7 +61,7 @@ func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: "it is cut off: it plays on in memory, and refuses durable calls",
 			Todo: "Start the missing voters, or repair the network. If they are permanently lost: gamed cluster recover."})
 	}
-	return findings
+	return append(findings, diagnosePendingWork(&s.core.Pending)...)
 }
 
 // diagnoseMissingDisks reports the partitions of this node that wait for the disk of another node, either to start or to accept durable

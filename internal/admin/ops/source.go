@@ -57,6 +57,8 @@ type nodeStats struct {
 	Settings                        map[string]string // only with WithHealth
 	MemoryCapacity                  uint64            // only with WithHealth
 	IsEmpty                         bool              // only with WithHealth; the node has finished draining and has no connections
+	IsNotReady                      bool              // only with WithHealth
+	Degraded                        []string          // only with WithHealth
 	failure                         string            // why the node did not respond
 }
 
@@ -102,6 +104,8 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours,
 			Rooms: st.Rooms, Error: st.failure}
 		out[i].Findings = st.Findings
+		out[i].IsNotReady = st.IsNotReady
+		out[i].Degraded = st.Degraded
 		out[i].IsEmpty = st.IsEmpty
 		out[i].Settings = st.Settings
 		out[i].Memory = st.Memory
@@ -109,10 +113,6 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		out[i].IsAsked = m.Node == s.router.Self()
 		out[i].Slow = s.cluster.Status().Slow[m.Node.Name]
 		describeMembership(&out[i], table)
-		if out[i].IsAsked { // omit readiness and limits, which NewVerdict checks itself for this node
-			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.diagnoseSecretsGamesAndCluster()...)
-			out[i].Findings = append(out[i].Findings, s.diagnoseQuarantines()...) // every node knows all quarantines
-		}
 	}
 
 	slices.SortFunc(out, func(a, b admin.Member) int {
@@ -310,7 +310,10 @@ func (s *Service) Stats() admin.Stats {
 func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, error) {
 	stats := s.localStats()
 	if r.WithHealth {
-		stats.Findings = s.diagnoseThisNode()
+		isReady, reasons, degraded := s.Ready()
+		stats.IsNotReady = !isReady
+		stats.Degraded = degraded
+		stats.Findings = s.diagnoseThisNode(reasons)
 		stats.Rooms = s.largestOrLongestWaitingRooms()
 		stats.Settings = s.opt.Settings()
 		stats.MemoryCapacity = s.opt.Memory.Capacity()
