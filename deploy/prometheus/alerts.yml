@@ -1,6 +1,6 @@
 # The alerts of gamed. Each alert has an entry in docs/guides/runbook.md that begins with what players notice, and a test in
-# alerts_test.yml. `page` wakes somebody up, `ticket` waits until the morning. The join with gamed_build_info adds the label node: in
-# containers, instance is only an IP address.
+# alerts_test.yml. `page` wakes somebody up, `ticket` waits until the morning. The scrape job must be called gamed, and should set the labels
+# instance and node to the node's name, as prometheus.yml does. An address may belong to another node after a restart.
 groups:
   - name: gamed
     rules:
@@ -98,62 +98,56 @@ groups:
           runbook: docs/guides/runbook.md#copymissing
 
       - alert: NodeNotReady
-        expr: (gamed_node_ready == 0 and on (instance) gamed_node_draining == 0)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_node_ready == 0 and gamed_node_draining == 0
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.node }} takes no players'
+          summary: '{{ $labels.instance }} takes no players'
           players: 'Nobody connects to this node any more. Apps use another one.'
           runbook: docs/guides/runbook.md#nodenotready
 
       - alert: LinkDetour
-        expr: (gamed_mesh_link_detour == 1)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_mesh_link_detour == 1
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} reaches {{ $labels.peer }} only over a third node'
+          summary: '{{ $labels.instance }} reaches {{ $labels.peer }} only over a third node'
           players: 'Nothing. Some messages take one more hop.'
           runbook: docs/guides/runbook.md#linkdetour
 
       - alert: TableUnstable
-        expr: (increase(gamed_cluster_tables_installed_total[2m]) > 4)
-          * on (instance) group_left (node) gamed_build_info
+        expr: increase(gamed_cluster_tables_installed_total[2m]) > 4
         for: 15m # a rolling upgrade also makes many tables, but it ends
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} gets a new table again and again'
+          summary: '{{ $labels.instance }} gets a new table again and again'
           players: 'Short delays, again and again.'
           runbook: docs/guides/runbook.md#tableunstable
 
       - alert: MessagesAreSlow
-        expr: (histogram_quantile(0.99, sum by (instance, path, le) (rate(gamed_node_probe_seconds_bucket[1m]))) > 0.25)
-          * on (instance) group_left (node) gamed_build_info
+        expr: histogram_quantile(0.99, sum by (instance, node, path, le) (rate(gamed_node_probe_seconds_bucket[1m]))) > 0.25
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'Messages on {{ $labels.node }} wait longer than 250 ms ({{ $labels.path }})'
+          summary: 'Messages on {{ $labels.instance }} wait longer than 250 ms ({{ $labels.path }})'
           players: 'Buttons react late.'
           runbook: docs/guides/runbook.md#messagesareslow
 
       - alert: CallsFail
-        expr: (sum by (instance) (rate(gamed_player_calls_failed_total[5m])) / sum by (instance) (rate(gamed_player_calls_total[5m])) > 0.05 and sum by (instance) (rate(gamed_player_calls_total[5m])) > 10)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node) (rate(gamed_player_calls_failed_total[5m])) / sum by (instance, node) (rate(gamed_player_calls_total[5m])) > 0.05 and sum by (instance, node) (rate(gamed_player_calls_total[5m])) > 10
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'More than one call in twenty fails on {{ $labels.node }}'
+          summary: 'More than one call in twenty fails on {{ $labels.instance }}'
           players: 'Error messages in the app.'
           runbook: docs/guides/runbook.md#callsfail
 
       - alert: HandlersFail
-        expr: (rate(gamed_actor_dead_letters_total[5m]) > 0.1)
-          * on (instance) group_left (node) gamed_build_info
+        expr: rate(gamed_actor_dead_letters_total[5m]) > 0.1
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'Game code panics on {{ $labels.node }}'
+          summary: 'Game code panics on {{ $labels.instance }}'
           players: 'Single actions fail with `internal`. Everything else goes on.'
           runbook: docs/guides/runbook.md#handlersfail
 
@@ -166,119 +160,107 @@ groups:
           runbook: docs/guides/runbook.md#handlerquarantined
 
       - alert: StoreDown
-        expr: (gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.node }} cannot write to the store'
+          summary: '{{ $labels.instance }} cannot write to the store'
           players: 'Almost nothing: the game goes on from memory. Only durable commands (purchases) fail, and players who were away for long cannot log in.'
           runbook: docs/guides/runbook.md#storedown
 
       - alert: StoreWentBack
-        expr: (increase(gamed_store_went_back_total[10m]) > 0)
-          * on (instance) group_left (node) gamed_build_info
+        expr: increase(gamed_store_went_back_total[10m]) > 0
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.node }} found that the database has lost committed writes'
+          summary: '{{ $labels.instance }} found that the database has lost committed writes'
           players: 'Nothing if they are still in memory. Players who have been away for longer may have an older account.'
           runbook: docs/guides/runbook.md#storewentback
 
       - alert: StoreRepaired
-        expr: (gamed_store_repaired_total > 0 unless gamed_store_repaired_total == gamed_store_repaired_total offset 1h)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_store_repaired_total > 0 unless gamed_store_repaired_total == gamed_store_repaired_total offset 1h
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} has taken entities from other nodes, because its own files lacked them'
+          summary: '{{ $labels.instance }} has taken entities from other nodes, because its own files lacked them'
           players: 'Nothing.'
           runbook: docs/guides/runbook.md#storerepaired
 
       - alert: DiskNearlyFull
-        expr: (gamed_node_disk_free_bytes < 0.05 * gamed_node_disk_bytes and gamed_node_disk_free_bytes < 2 * 1024 ^ 3
-          or gamed_node_disk_free_bytes < 0.01 * gamed_node_disk_bytes)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_node_disk_free_bytes < 0.05 * gamed_node_disk_bytes and gamed_node_disk_free_bytes < 2 * 1024 ^ 3
+          or gamed_node_disk_free_bytes < 0.01 * gamed_node_disk_bytes
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'The disk of {{ $labels.node }} is nearly full'
+          summary: 'The disk of {{ $labels.instance }} is nearly full'
           players: 'Nothing yet. When it is full, the node loses its partitions and cannot restart.'
           runbook: docs/guides/runbook.md#disknearlyfull
 
       - alert: SlowClients
-        expr: (rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1)
-          * on (instance) group_left (node) gamed_build_info
+        expr: rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} closes players who read too slowly'
+          summary: '{{ $labels.instance }} closes players who read too slowly'
           players: 'Players with a bad network are reconnected often.'
           runbook: docs/guides/runbook.md#slowclients
 
       - alert: PushesDropped
-        expr: (sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"conflated|droppable"}[5m])) > 100)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node, reason) (rate(gamed_listener_dropped_total{reason=~"conflated|droppable"}[5m])) > 100
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} drops pushes that clients do not read in time ({{ $labels.reason }})'
+          summary: '{{ $labels.instance }} drops pushes that clients do not read in time ({{ $labels.reason }})'
           players: 'Moving things jump instead of gliding.'
           runbook: docs/guides/runbook.md#pushesdropped
 
       - alert: FramesDropped
-        expr: (sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"cast_over_rate|ping_over_rate"}[5m])) > 100)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node, reason) (rate(gamed_listener_dropped_total{reason=~"cast_over_rate|ping_over_rate"}[5m])) > 100
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} drops what clients send over their rate ({{ $labels.reason }})'
+          summary: '{{ $labels.instance }} drops what clients send over their rate ({{ $labels.reason }})'
           players: 'Some input has no effect.'
           runbook: docs/guides/runbook.md#framesdropped
 
       - alert: NotInDialect
-        expr: (increase(gamed_listener_dropped_total{reason="not_in_dialect"}[15m]) > 0)
-          * on (instance) group_left (node) gamed_build_info
+        expr: increase(gamed_listener_dropped_total{reason="not_in_dialect"}[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} had frames that a JSON client cannot be shown'
+          summary: '{{ $labels.instance }} had frames that a JSON client cannot be shown'
           players: 'Players with a JSON client miss a message.'
           runbook: docs/guides/runbook.md#notindialect
 
       - alert: ConnectionsRefused
-        expr: (sum by (instance, reason) (rate(gamed_listener_refused_total[1m])) > 1)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node, reason) (rate(gamed_listener_refused_total[1m])) > 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.node }} refuses connections ({{ $labels.reason }})'
+          summary: '{{ $labels.instance }} refuses connections ({{ $labels.reason }})'
           players: 'New players cannot connect, and get no message.'
           runbook: docs/guides/runbook.md#connectionsrefused
 
       - alert: ConnectionFlood
-        expr: (sum by (instance) (rate(gamed_listener_closed_total{reason=~"hello_timeout|crowded|garbage|tls|proxy"}[1m])) > 200)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node) (rate(gamed_listener_closed_total{reason=~"hello_timeout|crowded|garbage|tls|proxy"}[1m])) > 200
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: 'Hundreds of connections a second come to {{ $labels.node }} and never log in'
+          summary: 'Hundreds of connections a second come to {{ $labels.instance }} and never log in'
           players: 'Nothing, as long as the reason `crowded` is rare. Otherwise some logins need a second attempt.'
           runbook: docs/guides/runbook.md#connectionflood
 
       - alert: LoginsRefused
-        expr: (sum by (instance) (rate(gamed_listener_closed_total{reason=~"bad_token|expired_token"}[5m])) > 10)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node) (rate(gamed_listener_closed_total{reason=~"bad_token|expired_token"}[5m])) > 10
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} refuses many tokens'
+          summary: '{{ $labels.instance }} refuses many tokens'
           players: 'Players cannot log in.'
           runbook: docs/guides/runbook.md#loginsrefused
 
       - alert: NoFileDescriptors
-        expr: (increase(gamed_listener_accept_errors_total[5m]) > 0 or process_open_fds{job="gamed"} / process_max_fds > 0.9)
-          * on (instance) group_left (node) gamed_build_info
+        expr: increase(gamed_listener_accept_errors_total[5m]) > 0 or process_open_fds{job="gamed"} / process_max_fds > 0.9
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.node }} runs out of open files'
+          summary: '{{ $labels.instance }} runs out of open files'
           players: 'New players are refused. Connected players stay connected.'
           runbook: docs/guides/runbook.md#nofiledescriptors
 
@@ -291,36 +273,33 @@ groups:
           runbook: docs/guides/runbook.md#proxyfull
 
       - alert: ShortOfMemory
-        expr: (gamed_node_memory_pressure > 0)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_node_memory_pressure > 0
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.node }} is short of memory and refuses players'
+          summary: '{{ $labels.instance }} is short of memory and refuses players'
           players: 'New players are sent to other nodes. Connected players stay connected.'
           runbook: docs/guides/runbook.md#shortofmemory
 
       - alert: LargeConsumersAreRefused
-        expr: (rate(gamed_node_memory_refusals_total[2m]) > 0)
-          * on (instance) group_left (node) gamed_build_info
+        expr: rate(gamed_node_memory_refusals_total[2m]) > 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} refuses players to save memory'
+          summary: '{{ $labels.instance }} refuses players to save memory'
           players: 'Those who hold most memory, or share an address with them, get busy. The others play on.'
           runbook: docs/guides/runbook.md#largeconsumersarerefused
 
       - alert: NoMemoryForFailover
         # As in gamed check: the fullest node stops, and the others share its memory evenly. At 85 % a node refuses new players.
-        expr: ((gamed_node_memory_used_bytes unless on (instance) gamed_node_draining == 1)
-          + on () group_left () (max(gamed_node_memory_used_bytes unless on (instance) gamed_node_draining == 1)
+        expr: (gamed_node_memory_used_bytes unless gamed_node_draining == 1)
+          + on () group_left () (max(gamed_node_memory_used_bytes unless gamed_node_draining == 1)
           / (count(gamed_node_draining == 0) - 1 > 0))
-          >= on (instance) 0.85 * (gamed_node_memory_capacity_bytes > 0))
-          * on (instance) group_left (node) gamed_build_info
+          >= 0.85 * (gamed_node_memory_capacity_bytes > 0)
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} would need {{ $value | humanize1024 }}B if another node stopped, and has too little memory for that'
+          summary: '{{ $labels.instance }} would need {{ $value | humanize1024 }}B if another node stopped, and has too little memory for that'
           players: 'Nothing yet. After the next stop or crash this node refuses players, or is killed too.'
           runbook: docs/guides/runbook.md#nomemoryforfailover
 
@@ -334,49 +313,44 @@ groups:
           runbook: docs/guides/runbook.md#settingsdiffer
 
       - alert: WorkStuck
-        expr: (max by (instance) (gamed_node_pending_work_age_seconds) >= 60)
-          * on (instance) group_left (node) gamed_build_info
+        expr: max by (instance, node) (gamed_node_pending_work_age_seconds) >= 60
         labels: {severity: page}
         annotations:
-          summary: 'Work on {{ $labels.node }} has not advanced for {{ $value }} s'
+          summary: 'Work on {{ $labels.instance }} has not advanced for {{ $value }} s'
           players: 'Some wait for a reply, a message or a timer.'
           runbook: docs/guides/runbook.md#workstuck
 
       - alert: LogLinesLost
-        expr: (increase(gamed_log_dropped_lines_total[5m]) > 0)
-          * on (instance) group_left (node) gamed_build_info
+        expr: increase(gamed_log_dropped_lines_total[5m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: 'Nobody reads the log of {{ $labels.node }}'
+          summary: 'Nobody reads the log of {{ $labels.instance }}'
           players: 'Nothing.'
           runbook: docs/guides/runbook.md#loglineslost
 
       - alert: StrangersAtTheCluster
-        expr: (sum by (instance) (increase(gamed_cluster_gossip_refused_total[5m])) + sum by (instance) (increase(gamed_mesh_refused_total{by="us",reason="certificate"}[5m])) > 5)
-          * on (instance) group_left (node) gamed_build_info
+        expr: sum by (instance, node) (increase(gamed_cluster_gossip_refused_total[5m])) + sum by (instance, node) (increase(gamed_mesh_refused_total{by="us",reason="certificate"}[5m])) > 5
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: 'Somebody without the keys of the cluster talks to {{ $labels.node }}'
+          summary: 'Somebody without the keys of the cluster talks to {{ $labels.instance }}'
           players: 'Nothing.'
           runbook: docs/guides/runbook.md#strangersatthecluster
 
       - alert: CertificateEnds
-        expr: (gamed_node_certificate_not_after_seconds - time() < 30 * 24 * 3600)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_node_certificate_not_after_seconds - time() < 30 * 24 * 3600
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: 'The {{ $labels.what }} of {{ $labels.node }} ends in less than 30 days'
+          summary: 'The {{ $labels.what }} of {{ $labels.instance }} ends in less than 30 days'
           players: 'Nothing yet. When the certificate has expired, nobody can connect.'
           runbook: docs/guides/runbook.md#certificateends
 
       - alert: SecretUnusable
-        expr: (gamed_node_secret_unusable == 1)
-          * on (instance) group_left (node) gamed_build_info
+        expr: gamed_node_secret_unusable == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.node }} cannot use its newest {{ $labels.what }}'
+          summary: '{{ $labels.instance }} cannot use its newest {{ $labels.what }}'
           players: 'Nothing yet. The node may fail at its next restart, or when it needs a new link or a new key.'
           runbook: docs/guides/runbook.md#secretunusable

@@ -6,7 +6,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x48'}
@@ -15,7 +14,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x48'}
@@ -24,7 +22,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x48'}
@@ -40,7 +37,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -49,7 +45,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -58,7 +53,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -75,7 +69,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -84,7 +77,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 stale'}
@@ -93,7 +85,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x12 stale'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x12 stale'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -112,7 +103,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -121,7 +111,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -130,7 +119,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -147,7 +135,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -157,7 +144,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -167,7 +153,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x48'}
@@ -177,7 +162,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="c"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="c"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="d"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="d",node="gamed-d"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="d",member="a"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="d",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="d",member="c"}', values: '1x48'}
@@ -196,7 +180,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -205,7 +188,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -214,7 +196,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x48'}
@@ -233,7 +214,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_table_id{job="gamed",instance="a"}', values: '7x48'}
@@ -241,7 +221,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_table_id{job="gamed",instance="b"}', values: '7x48'}
@@ -257,7 +236,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 stale'}
@@ -266,7 +244,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 stale'}
@@ -275,7 +252,6 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -291,7 +267,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_table_id{job="gamed",instance="a"}', values: '7x48'}
       - {series: 'gamed_cluster_partitions_without_copy{job="gamed",instance="a"}', values: '1021x48'}
@@ -305,11 +280,8 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x12 stale'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x12 stale'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
-      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 3m30s
@@ -319,7 +291,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_ready{instance="a"}', values: '0x60'}
       - {series: 'gamed_node_draining{instance="a"}', values: '0x60'}
     promql_expr_test:
@@ -331,8 +302,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
-      - {series: 'gamed_mesh_link_detour{instance="a",peer="gamed-b"}', values: '1x60'}
+      - {series: 'gamed_mesh_link_detour{instance="a",node="gamed-a",peer="gamed-b"}', values: '1x60'}
     promql_expr_test:
       - expr: group by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 3m30s
@@ -342,7 +312,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x200'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x200'}
       - {series: 'gamed_cluster_tables_installed_total{instance="a"}', values: '0+1x200'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -356,7 +325,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_probe_seconds_bucket{instance="a",path="worker",le="0.25"}', values: '0x60'}
       - {series: 'gamed_node_probe_seconds_bucket{instance="a",path="worker",le="0.5"}', values: '0+20x60'}
       - {series: 'gamed_node_probe_seconds_bucket{instance="a",path="worker",le="+Inf"}', values: '0+20x60'}
@@ -369,7 +337,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_player_calls_failed_total{instance="a",code="busy"}', values: '0+100x150'}
       - {series: 'gamed_player_calls_total{instance="a"}', values: '0+1000x150'}
     promql_expr_test:
@@ -381,7 +348,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_actor_dead_letters_total{instance="a"}', values: '0+5x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -392,7 +358,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_actor_fatal_handlers{instance="a"}', values: '1x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -403,7 +368,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_store_breaker{instance="a"}', values: '2x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -414,7 +378,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_store_went_back_total{instance="a"}', values: '0x10 1x140'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -425,7 +388,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_closed_total{instance="a",reason="slow_consumer"}', values: '0+10x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -436,7 +398,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_dropped_total{instance="a",reason="conflated"}', values: '0+1000x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -447,7 +408,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_dropped_total{instance="a",reason="cast_over_rate"}', values: '0+1000x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -458,7 +418,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_dropped_total{instance="a",reason="not_in_dialect"}', values: '0x20 1x40'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -469,7 +428,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_refused_total{instance="a",reason="per_addr_conns"}', values: '0+20x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -480,7 +438,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_closed_total{instance="a",reason="garbage"}', values: '0+2000x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -491,7 +448,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_closed_total{instance="a",reason="bad_token"}', values: '0+100x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -502,7 +458,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'process_open_fds{job="gamed",instance="a"}', values: '950x60'}
       - {series: 'process_max_fds{job="gamed",instance="a"}', values: '1000x60'}
     promql_expr_test:
@@ -514,7 +469,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_memory_pressure{instance="a"}', values: '1x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -525,7 +479,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_memory_refusals_total{instance="a"}', values: '0+10x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -536,7 +489,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_log_dropped_lines_total{instance="a"}', values: '0x20 5x40'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -547,7 +499,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_cluster_gossip_refused_total{instance="a",reason="key"}', values: '0+1x100'}
       - {series: 'gamed_mesh_refused_total{instance="a",by="us",reason="certificate"}', values: '0x100'}
     promql_expr_test:
@@ -559,7 +510,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_node_certificate_not_after_seconds{instance="a",what="players_certificate"}', values: '86400x1500'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -590,7 +540,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_cluster_member_up{instance="a",member="a"}', values: '1x60'}
       - {series: 'gamed_cluster_member_up{instance="a",member="b"}', values: '1x60'}
       - {series: 'gamed_cluster_member_up{instance="a",member="c"}', values: '0x60'}
@@ -606,7 +555,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_cluster_member_ailing{instance="a",member="c"}', values: '1x48'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -616,7 +564,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_cluster_member_slow{instance="a",member="c"}', values: '1x48'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -626,7 +573,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_store_repaired_total{instance="a"}', values: '3x1500'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -639,7 +585,6 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_node_disk_bytes{instance="a"}', values: '1e10x48'}
       - {series: 'gamed_node_disk_free_bytes{instance="a"}', values: '1e8x48'}
     promql_expr_test:
@@ -650,7 +595,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_disk_bytes{instance="a"}', values: '1e12x90'}
       - {series: 'gamed_node_disk_free_bytes{instance="a"}', values: '2e10x5 5e9x80'}
     promql_expr_test:
@@ -664,7 +608,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_cluster_partitions_under_replicated{instance="a"}', values: '340x7 0x5 340x70'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -680,7 +623,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
       - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '560x90'}
       - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
@@ -696,7 +638,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
       - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '570x90'}
       - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
@@ -712,7 +653,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
       - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '500x90'}
       - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
@@ -728,7 +668,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
       - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '800x90'}
       - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
@@ -740,7 +679,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_setting_info{instance="a",setting="copies",value="1"}', values: '1x90'}
       - {series: 'gamed_node_setting_info{instance="b",setting="copies",value="2"}', values: '1x90'}
     promql_expr_test:
@@ -754,7 +692,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_setting_info{instance="a",setting="copies",value="1"}', values: '1x90'}
       - {series: 'gamed_node_setting_info{instance="a",setting="auth",value="jwt"}', values: '1x90'}
       - {series: 'gamed_node_setting_info{instance="b",setting="copies",value="1"}', values: '1x90'}
@@ -767,7 +704,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_secret_unusable{instance="a",what="mesh_ca"}', values: '0x5 1x80'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -793,7 +729,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
       - {series: 'gamed_node_pending_work_age_seconds{instance="a",kind="delivery"}', values: '50x9 60+60x80'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
