@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -68,14 +67,12 @@ and --max-prize. A stolen token is then valid for one show, up to that prize.`,
 		}
 
 		if *listen != "" {
-			l, err := net.Listen("tcp", *listen)
+			addr, stop, err := serveInBackground(*listen, b.healthAndMetricsHandler())
 			if err != nil {
 				return cmdkit.UsageError(fmt.Errorf("--admin: %w", err))
 			}
-			server := &http.Server{Handler: b.healthAndMetricsHandler(), ReadHeaderTimeout: 5 * time.Second}
-			defer server.Close()
-			go func() { _ = server.Serve(l) }() // it ends with Close
-			b.Log.Info("serving health and metrics", "admin", l.Addr())
+			defer stop()
+			b.Log.Info("serving health and metrics", "admin", addr)
 		}
 		return b.Run(ctx)
 	})

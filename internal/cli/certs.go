@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -67,6 +68,9 @@ func newCertsCA(e *Env) *cobra.Command {
 			return cmdkit.UsageError(fmt.Errorf("%s.key already exists, and nodes with different CAs do not trust each other: "+
 				"use another directory", file))
 		}
+		if err := (secretsDir{path: args[0]}).refuseIfLost(); err != nil {
+			return err
+		}
 		if err := os.MkdirAll(args[0], 0o700); err != nil {
 			return cmdkit.UsageError(err)
 		}
@@ -104,6 +108,9 @@ func writeCertificates(e *Env, o *cmdkit.Output, pairs map[string]auth.Pair) err
 func withCA(run func(ca *auth.CA, args []string) error) func(*cobra.Command, []string) error {
 	return cmdkit.Action(func(_ *cobra.Command, args []string) error {
 		ca, err := auth.ReadCA(filepath.Join(args[0], "ca"))
+		if dir := (secretsDir{path: args[0]}); err != nil && dir.hasNodeDir() {
+			return cmp.Or(dir.refuseIfLost(), err)
+		}
 		if err != nil {
 			return cmdkit.UsageError(fmt.Errorf("%w (gamed certs ca %s creates one)", err, args[0]))
 		}
@@ -179,6 +186,11 @@ In a directory of gamed init, the copies in DIR/node are replaced too.`}
 			return cmdkit.UsageError(fmt.Errorf("--days %d: want 1 to %d", *days, caDays))
 		}
 
+		dir := secretsDir{path: args[0]}
+		if err := dir.refuseIfLost(); err != nil {
+			return err
+		}
+
 		pairs, err := renewCertificates(e, ca, args[0], time.Duration(*days)*day)
 		if err != nil {
 			return cmdkit.UsageError(err)
@@ -187,7 +199,7 @@ In a directory of gamed init, the copies in DIR/node are replaced too.`}
 			return err
 		}
 
-		if dir := (secretsDir{path: args[0]}); dir.hasNodeDir() {
+		if dir.hasNodeDir() {
 			return dir.copyNodeSecrets()
 		}
 		return nil
@@ -241,7 +253,7 @@ func findRenewableCertificates(e *Env, ca *auth.CA, dir string) (map[string]*x50
 			continue
 		}
 
-		cert, err := ca.ReadIssued(path)
+		cert, err := secretsDir{path: dir}.readIssued(ca, path)
 		switch {
 		case errors.Is(err, os.ErrPermission):
 			return nil, err

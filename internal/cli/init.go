@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -37,6 +38,9 @@ var nodeSecrets = map[string]string{
 	"guest-key-file": "guest.json",
 }
 
+// initRoles are the roles that get a token.
+var initRoles = []string{"admin", "operator", "viewer", "backup"}
+
 // loopbackSettings are for nodes that only their own machine can reach.
 const loopbackSettings = `insecure: true
 # All players seem to come from one address, that of Docker's port forwarding.
@@ -51,17 +55,28 @@ func newInit(e *Env) *cobra.Command {
 		Short: "Create all secrets of a cluster, and the settings that use them",
 		Long: `Creates what is missing in DIR: a CA, one certificate for all nodes and one for players, the gossip key, the keys that
 sign the tokens of players and guests, and a token for each of the roles admin, operator, viewer and backup. It keeps existing files, but
-replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before each start. To renew certificates, run
+replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before the nodes start. To renew certificates, run
 gamed certs renew DIR.
 
 DIR/node gets what a node needs, with the settings in gamed.yaml. Give each node that directory, under the same path. Nodes can sign
 only the tokens of guests. Unless --bind is a loopback address, the settings of the standard gamed binary enable only the games trivia
 (quiz shows) and bank (the accounts that receive prizes). --games on the nodes chooses others.
-DIR/monitoring gets the viewer's token. Nobody else needs the rest: whoever has ca.key can add nodes.
-After you change a key or a token in DIR, run the command again. Nodes reload the new copies within seconds.`,
+DIR/monitoring gets the viewer's token, and the settings of Alertmanager. Nobody else needs the rest: whoever has ca.key can add nodes.
+After you change a key or a token in DIR, run the command again. Nodes reload the new copies within seconds.
+
+It never replaces a key that the nodes use. If one is missing or damaged in DIR, it fails and changes nothing. --recover then goes on with
+the nodes' copies, and all tokens and certificates stay valid. To replace a role's token and revoke the old one, delete its file.
+
+Environment:
+  GAMED_ALERTS_TO       where Alertmanager sends alerts: the URL of a webhook, or mail addresses
+  GAMED_SMTP            the mail server for those addresses: smtp://USER:PASSWORD@HOST:587?from=ADDRESS
+  GAMED_HEARTBEAT_URL   a dead man's switch, which Alertmanager calls every minute
+  GAMED_INIT_HOLD       HOST:PORT. As a service without standard input, keep running and answer gamed node health there.
+                        Docker does not prune the volumes of a running container`,
 		Example: `  gamed init /etc/gamed --hosts play.example.com
   gamed serve --config /etc/gamed/node/gamed.yaml --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0
-  cat fullchain.pem privkey.pem | gamed init /etc/gamed --players-certificate -`,
+  cat fullchain.pem privkey.pem | gamed init /etc/gamed --players-certificate -
+  gamed init /etc/gamed --recover`,
 		Args: cmdkit.ArgsFromUsage,
 	}
 
@@ -70,7 +85,9 @@ After you change a key or a token in DIR, run the command again. Nodes reload th
 	hosts := cmd.Flags().StringSlice("hosts", nil, "`NAMES` or addresses at which players reach the cluster, besides localhost")
 	certificate := cmd.Flags().String("players-certificate", "",
 		"`FILE` with your own certificate for players, its chain and its key; - is stdin")
-	cmd.RunE = cmdkit.Action(func(_ *cobra.Command, args []string) error {
+	isRecovery := cmd.Flags().Bool("recover", false, "rebuild the lost files of DIR from the nodes' copies in DIR/node")
+	archive := cmd.Flags().String("recover-from", "", "like --recover, and take the other keys from a tar archive of DIR in `FILE`; - is stdin")
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		addr, err := netip.ParseAddr(strings.Trim(*bind, "[]"))
 		if err != nil {
 			return cmdkit.UsageError(fmt.Errorf("--bind %q: want an IP address, such as 127.0.0.1, or 0.0.0.0 for all; names belong in --hosts",
@@ -82,16 +99,35 @@ After you change a key or a token in DIR, run the command again. Nodes reload th
 			return err
 		}
 
-		dir := secretsDir{path: path, out: e.Stdout}
-		if err := dir.createMissing(certificateHosts(*hosts, addr)); err != nil {
-			return err
+		alerting, err := alertmanagerSettings(e.Getenv)
+		if err != nil {
+			return cmdkit.UsageError(err)
 		}
-		if *certificate != "" {
-			if err := dir.importPlayersCertificate(*certificate, e.Stdin); err != nil {
-				return cmdkit.UsageError(fmt.Errorf("--players-certificate: %w", err))
+
+		dir := secretsDir{path: path, out: e.Stdout}
+		if *isRecovery || *archive != "" {
+			if err := dir.recoverFrom(*archive, e.Stdin); err != nil {
+				return err
 			}
 		}
-		return dir.writeServiceFiles(addr.IsLoopback(), e.PublicGames)
+
+		update := func() error {
+			if err := dir.createMissing(certificateHosts(*hosts, addr)); err != nil {
+				return err
+			}
+			if *certificate != "" {
+				if err := dir.importPlayersCertificate(*certificate, e.Stdin); err != nil {
+					return cmdkit.UsageError(fmt.Errorf("--players-certificate: %w", err))
+				}
+			}
+			return dir.writeServiceFiles(addr.IsLoopback(), e.PublicGames, alerting)
+		}
+
+		healthAddr := e.Getenv(holdVariable)
+		if err := update(); err != nil || healthAddr == "" || !isDetached(e.Stdin) {
+			return err
+		}
+		return dir.hold(ctx, healthAddr, update)
 	})
 	return cmd
 }
@@ -120,6 +156,9 @@ type secretsDir struct {
 func (d secretsDir) file(name string) string { return filepath.Join(d.path, name) }
 
 func (d secretsDir) createMissing(hosts []string) error {
+	if err := d.refuseIfLost(); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return err
 	}
@@ -140,7 +179,7 @@ func (d secretsDir) createMissing(hosts []string) error {
 		d.createIfMissing("auth.json", createSigningKey(auth.EdDSA)),
 		d.createIfMissing("guest.json", createSigningKey(auth.HS256)), // only nodes sign and verify, and HS256 is faster
 	)
-	for _, role := range []string{"admin", "operator", "viewer", "backup"} {
+	for _, role := range initRoles {
 		err = errors.Join(err, d.createIfMissing(role+".token", func(file string) error { return d.createToken(file, role) }))
 	}
 	return err
@@ -186,13 +225,17 @@ func createSigningKey(algorithm string) func(file string) error {
 
 // createToken creates the token of a role. It revokes the role's earlier one, so deleting a token's file rotates the token.
 func (d secretsDir) createToken(file, role string) error {
+	return d.addToken(file, role, func(line string) bool { return strings.HasPrefix(line, role+" "+role+" ") })
+}
+
+// addToken creates a token, and deletes the lines of admin.tokens that isRevoked selects.
+func (d secretsDir) addToken(file, role string, isRevoked func(line string) bool) error {
 	text, err := auth.ReadFile(d.file("admin.tokens"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 
-	isEarlier := func(line string) bool { return strings.HasPrefix(line, role+" "+role+" ") }
-	lines := slices.DeleteFunc(slices.Collect(strings.Lines(string(text))), isEarlier)
+	lines := slices.DeleteFunc(slices.Collect(strings.Lines(string(text))), isRevoked)
 	token := auth.NewOperatorToken()
 	list := auth.OperatorLine(role, role, token) + "\n" + strings.Join(lines, "")
 	if err := auth.WriteFile(d.file("admin.tokens"), []byte(list)); err != nil {
@@ -205,7 +248,7 @@ func (d secretsDir) createToken(file, role string) error {
 func (d secretsDir) issueIfNeeded(ca *auth.CA, name string, hosts []string, issue func() (auth.Pair, error)) error {
 	file := d.file(name + ".pem")
 	if _, err := os.Stat(file); err == nil {
-		old, err := ca.ReadIssued(file)
+		old, err := d.readIssued(ca, file)
 		if isForeign := err != nil; isForeign || hasAllHosts(old, hosts) {
 			return nil
 		}
@@ -227,19 +270,23 @@ func hasAllHosts(certificate *x509.Certificate, hosts []string) bool {
 	return !slices.ContainsFunc(hosts, func(host string) bool { return certificate.VerifyHostname(host) != nil })
 }
 
-// importPlayersCertificate replaces the players' certificate with the one in a file, if the file has its key and the certificate has not
-// expired.
-func (d secretsDir) importPlayersCertificate(file string, in io.Reader) error {
-	if file != "-" {
+// readFileOrStdin returns the first maxBytes of a file, or of standard input if its name is "-".
+func readFileOrStdin(file string, in io.Reader, maxBytes int64) ([]byte, error) {
+	if file != standardStream {
 		opened, err := os.Open(file)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer opened.Close()
 		in = opened
 	}
+	return io.ReadAll(io.LimitReader(in, maxBytes))
+}
 
-	text, err := io.ReadAll(io.LimitReader(in, maxPlayersPEM))
+// importPlayersCertificate replaces the players' certificate with the one in a file, if the file has its key and the certificate has not
+// expired.
+func (d secretsDir) importPlayersCertificate(file string, stdin io.Reader) error {
+	text, err := readFileOrStdin(file, stdin, maxPlayersPEM)
 	if err != nil {
 		return err
 	}
@@ -263,8 +310,8 @@ func (d secretsDir) importPlayersCertificate(file string, in io.Reader) error {
 	return pair.Write(d.file("players"))
 }
 
-// writeServiceFiles writes the directories of the nodes and of Prometheus.
-func (d secretsDir) writeServiceFiles(isLoopback bool, publicGames []string) error {
+// writeServiceFiles writes the directories of the nodes and of the monitoring.
+func (d secretsDir) writeServiceFiles(isLoopback bool, publicGames []string, alerting []byte) error {
 	if err := d.copyNodeSecrets(); err != nil {
 		return err
 	}
@@ -277,8 +324,11 @@ func (d secretsDir) writeServiceFiles(isLoopback bool, publicGames []string) err
 		settings += fmt.Sprintf("%s: %q\n", key, d.file("node/"+nodeSecrets[key]))
 	}
 
-	// Prometheus runs as another user.
+	// Prometheus and Alertmanager run as another user.
 	if err := d.copyInto("monitoring", "viewer.token", 0o644); err != nil {
+		return err
+	}
+	if err := replaceIfChanged(d.file(alertmanagerFile), alerting, 0o644); err != nil {
 		return err
 	}
 

@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/mail"
+	"net/url"
+	"strings"
+)
+
+// alertmanagerFile is written by gamed init, because Alertmanager reads no environment variables.
+const alertmanagerFile = "monitoring/alertmanager.yml"
+
+// alertmanagerTemplate takes the receiver and the interval of the alert Watchdog, and the settings of both receivers as JSON.
+const alertmanagerTemplate = `# gamed init writes this file anew each time.
+route:
+  receiver: operator
+  group_by: [alertname]
+  group_wait: 10s
+  group_interval: 1m
+  repeat_interval: 4h
+  routes:
+    - {matchers: ['alertname="Watchdog"'], receiver: %s, group_wait: 0s, repeat_interval: %s}
+    - {matchers: ['severity="ticket"'], repeat_interval: 24h}
+receivers:
+  - %s
+  - %s
+`
+
+// object is a part of Alertmanager's settings.
+type object = map[string]any
+
+// alertmanagerSettings returns the text of alertmanagerFile. Its errors do not quote the variables, because URLs contain passwords.
+func alertmanagerSettings(getenv func(string) string) ([]byte, error) {
+	operator := object{"name": "operator"}
+	if to := getenv("GAMED_ALERTS_TO"); to != "" {
+		kind, settings, err := parseAlertReceiver(to, getenv("GAMED_SMTP"))
+		if err != nil {
+			return nil, err
+		}
+		settings["send_resolved"] = true
+		operator[kind] = []object{settings}
+	}
+
+	// Without a dead man's switch, a daily message at least shows that alerts arrive.
+	heartbeat := object{"name": "heartbeat"}
+	watchdogReceiver, watchdogInterval := "operator", "24h"
+	if target := getenv("GAMED_HEARTBEAT_URL"); target != "" {
+		if parseWebURL(target) == nil {
+			return nil, errors.New("GAMED_HEARTBEAT_URL: want a URL that begins with https:// or http://")
+		}
+		heartbeat["webhook_configs"] = []object{{"url": target, "send_resolved": false}}
+		watchdogReceiver, watchdogInterval = "heartbeat", "50s" // just below group_interval, so each minute has one
+	}
+
+	operatorText, operatorErr := json.Marshal(operator)
+	heartbeatText, heartbeatErr := json.Marshal(heartbeat)
+	return fmt.Appendf(nil, alertmanagerTemplate, watchdogReceiver, watchdogInterval, operatorText, heartbeatText),
+		errors.Join(operatorErr, heartbeatErr)
+}
+
+// parseWebURL returns nil unless the text is an HTTP or HTTPS URL.
+func parseWebURL(text string) *url.URL {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return nil
+	}
+	return u
+}
+
+// parseAlertReceiver returns the key and the settings of one of Alertmanager's integrations.
+func parseAlertReceiver(to, smtp string) (kind string, settings object, _ error) {
+	// Slack and Discord reject the JSON of Alertmanager's own webhook.
+	switch u := parseWebURL(to); {
+	case u == nil:
+	case u.Host == "hooks.slack.com":
+		return "slack_configs", object{"api_url": to, "text": "{{ range .Alerts }}{{ .Annotations.summary }}\n{{ end }}"}, nil
+	case u.Host == "discord.com":
+		return "discord_configs", object{"webhook_url": to}, nil
+	default:
+		return "webhook_configs", object{"url": to}, nil
+	}
+
+	to = strings.TrimPrefix(to, "mailto:")
+	recipients, err := mail.ParseAddressList(to)
+	if err != nil || len(recipients) == 0 {
+		return "", nil, errors.New("GAMED_ALERTS_TO: want the URL of a webhook, or mail addresses with commas between them")
+	}
+
+	server, err := url.Parse(smtp)
+	if err != nil || server.Scheme != "smtp" || server.Hostname() == "" {
+		return "", nil, errors.New("GAMED_ALERTS_TO is a mail address, so GAMED_SMTP must name a mail server: " +
+			"smtp://USER:PASSWORD@HOST:587, with special characters of the password percent-encoded")
+	}
+
+	port := cmp.Or(server.Port(), "587")
+	settings = object{"to": to, "from": cmp.Or(server.Query().Get("from"), recipients[0].Address),
+		"smarthost": net.JoinHostPort(server.Hostname(), port), "require_tls": false}
+	if password, hasPassword := server.User.Password(); hasPassword {
+		settings["auth_username"] = server.User.Username()
+		settings["auth_password"] = password
+		settings["require_tls"] = port != "465" // it means STARTTLS, and port 465 begins with TLS
+	}
+	return "email_configs", settings, nil
+}

@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"archive/tar"
+	"crypto/tls"
+	"crypto/x509"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"gamed/internal/auth"
+	"gamed/internal/cli/cmdkit"
+	"gamed/internal/testkit"
+)
+
+// readTree returns the content of all files below a directory, by their relative paths.
+func readTree(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	testkit.Must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			files[name] = readText(t, filepath.Join(dir, name))
+		}
+		return err
+	}))
+	return files
+}
+
+// loseOriginals deletes what the volume "secrets" of compose.yaml has.
+func loseOriginals(t *testing.T, dir string) {
+	t.Helper()
+	for name := range readTree(t, dir) {
+		if !strings.Contains(name, "/") {
+			testkit.Must(t, os.Remove(filepath.Join(dir, name)))
+		}
+	}
+}
+
+func archiveSecrets(t *testing.T, dir string) string {
+	t.Helper()
+	file, err := os.Create(filepath.Join(t.TempDir(), "secrets.tar"))
+	testkit.Must(t, err)
+	defer file.Close()
+
+	out := tar.NewWriter(file)
+	testkit.Must(t, out.AddFS(os.DirFS(dir)))
+	testkit.Must(t, out.Close())
+	return file.Name()
+}
+
+func expectRefusal(t *testing.T, dir, hint string, args ...string) {
+	t.Helper()
+	before := readTree(t, dir)
+	tm := newTerminal()
+	if code := tm.run(args...); code == cmdkit.ExitOK || !strings.Contains(tm.err.String(), hint) {
+		t.Errorf("%v: exit code %d, %s; want a failure that names %s", args, code, tm.err.String(), hint)
+	}
+	if !maps.Equal(before, readTree(t, dir)) {
+		t.Errorf("%v has changed files", args)
+	}
+}
+
+// expectTrusted checks that the nodes accept a player's token and an operator's, and that their certificates chain to the CA.
+func expectTrusted(t *testing.T, dir, playerToken, adminToken string) {
+	t.Helper()
+	ring, err := auth.LoadKeyring(auth.Trust{Cluster: "gamed", KeyFile: dir + "/node/auth.json"})
+	testkit.Must(t, err)
+	if _, _, err := ring.Check(strings.TrimSpace(playerToken)); err != nil {
+		t.Errorf("the player's token: %v", err)
+	}
+
+	operators, err := readOperators(dir + "/node/admin.tokens")
+	testkit.Must(t, err)
+	if _, isValid := auth.FindOperator(operators, strings.TrimSpace(adminToken)); !isValid {
+		t.Error("the admin's token is not valid")
+	}
+
+	roots, err := auth.LoadRoots(dir+"/node/ca.pem", nil)
+	testkit.Must(t, err)
+	for _, name := range []string{"/node/nodes", "/node/players"} {
+		pair, err := tls.LoadX509KeyPair(dir+name+".pem", dir+name+".key")
+		testkit.Must(t, err)
+		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots.Pool()}); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestInit_ReplacesNoKeyInUse(t *testing.T) {
+	t.Parallel()
+	losses := map[string]func(t *testing.T, dir string){"all": loseOriginals}
+	for _, name := range append(slices.Collect(maps.Values(nodeSecrets)), "ca.key") {
+		losses["missing "+name] = func(t *testing.T, dir string) { testkit.Must(t, os.Remove(dir+"/"+name)) }
+		losses["empty "+name] = func(t *testing.T, dir string) { testkit.Must(t, os.Truncate(dir+"/"+name, 0)) }
+	}
+
+	for name, lose := range losses {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			ok(t, "init", dir)
+			before := readTree(t, dir)
+			token := ok(t, "token", "--auth-key-file", dir+"/auth.json", "ann")
+
+			lose(t, dir)
+			expectRefusal(t, dir, "--recover", "init", dir)
+			expectRefusal(t, dir, "--recover", "certs", "renew", dir)
+			expectRefusal(t, dir, "", "certs", "ca", dir)
+
+			ok(t, "init", dir, "--recover")
+			after := readTree(t, dir)
+			for _, name := range []string{"guest.json", "gossip.key", "nodes.pem", "nodes.key", "players.pem", "players.key"} {
+				if after["node/"+name] != before["node/"+name] {
+					t.Errorf("the recovery has changed node/%s", name)
+				}
+			}
+			expectTrusted(t, dir, token, before["admin.token"])
+
+			if ok(t, "init", dir, "--recover"); !maps.Equal(after, readTree(t, dir)) {
+				t.Error("a second recovery has changed files")
+			}
+
+			ok(t, "certs", "renew", dir)
+			if now := readTree(t, dir); now["node/nodes.pem"] == before["nodes.pem"] || now["node/players.pem"] == before["players.pem"] {
+				t.Error("the certificates were not renewed after the recovery")
+			}
+			expectTrusted(t, dir, ok(t, "token", "--auth-key-file", dir+"/auth.json", "bob"), after["admin.token"])
+		})
+	}
+}
+
+func TestInit_RestoresLostCopies(t *testing.T) {
+	dir := t.TempDir()
+	ok(t, "init", dir)
+	before := readTree(t, dir)
+	for _, name := range []string{"node", "monitoring"} {
+		testkit.Must(t, os.RemoveAll(filepath.Join(dir, name)))
+		if ok(t, "init", dir); !maps.Equal(before, readTree(t, dir)) {
+			t.Errorf("the files differ after the loss of %s", name)
+		}
+	}
+}
+
+// The archive is older than a renewal, and than the rotation of a token. Neither may be undone.
+func TestInit_RecoversFromOlderArchive(t *testing.T) {
+	dir, other := t.TempDir(), t.TempDir()
+	ok(t, "init", dir)
+	archive := archiveSecrets(t, dir)
+	revoked := readText(t, dir+"/backup.token")
+
+	ok(t, "certs", "renew", dir)
+	testkit.Must(t, os.Remove(dir+"/backup.token"))
+	ok(t, "init", dir)
+	before := readTree(t, dir)
+	loseOriginals(t, dir)
+
+	ok(t, "init", other)
+	expectRefusal(t, dir, "other keys", "init", dir, "--recover-from", archiveSecrets(t, other))
+	expectRefusal(t, dir, "tar archive", "init", dir, "--recover-from", other+"/ca.pem")
+
+	ok(t, "init", dir, "--recover-from", archive)
+	after := readTree(t, dir)
+	for name, content := range before {
+		if after[name] != content && name != "backup.token" && !strings.HasSuffix(name, "admin.tokens") {
+			t.Errorf("%s differs after the recovery", name)
+		}
+	}
+	if after["backup.token"] == revoked {
+		t.Error("a revoked token is back")
+	}
+}
+
+func TestInit_RejectsInvalidAlertSettings(t *testing.T) {
+	for want, env := range map[string][]string{
+		"GAMED_ALERTS_TO":     {"GAMED_ALERTS_TO=hooks.example.com/s3cret"},
+		"GAMED_SMTP must":     {"GAMED_ALERTS_TO=ops@example.com"},
+		"percent-encoded":     {"GAMED_ALERTS_TO=ops@example.com", "GAMED_SMTP=smtp://ops:s3cret/@mail.example.com"},
+		"GAMED_HEARTBEAT_URL": {"GAMED_HEARTBEAT_URL=example.com/s3cret"},
+	} {
+		tm := newTerminal(env...)
+		code := tm.run("init", t.TempDir())
+		if said := tm.err.String(); code != cmdkit.ExitUsage || !strings.Contains(said, want) || strings.Contains(said, "s3cret") {
+			t.Errorf("%v: exit code %d, %s; want a usage error with %q, and without the secret", env, code, said, want)
+		}
+	}
+}
