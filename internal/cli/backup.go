@@ -48,9 +48,13 @@ If a node dies meanwhile, the backup restarts.
 FILE appears only when it is complete and its checksum is correct. It contains the players' data, so only its owner may read it.
 
 If FILE is a directory, the backup gets a timestamped name. If it is -, the backup goes to standard output. If a node dies then,
-the backup can restart only within its first 16 MiB. Later it fails with exit code 1, and gamed restore rejects what was written.`,
+the backup can restart only within its first 16 MiB. Later it fails with exit code 1, and gamed restore rejects what was written.
+
+With --every, the command keeps running, and takes a backup whenever the directory's last complete one is that old. It retries after a
+failure. If it runs as root, it gives its files to the directory's owner.`,
 		Example: `  gamed backup monday.gamed
   gamed backup /backups --keep 14
+  gamed backup /backups --keep 14 --every 24h --metrics 127.0.0.1:7304
   gamed backup - | zstd >monday.zst
   gamed backup --check monday.gamed`,
 		Args: cmdkit.ArgsFromUsage,
@@ -59,12 +63,22 @@ the backup can restart only within its first 16 MiB. Later it fails with exit co
 	a := backupClient{AdminClient: cmdkit.AddLazyAdminClient(cmd, &e.Process), env: e}
 	isCheck := cmd.Flags().Bool("check", false, "verify FILE and summarize its contents, without contacting a node")
 	keep := cmd.Flags().Uint("keep", 0, "with a directory: after a complete backup, delete all but the newest `N` (default: keep all)")
+	every := cmd.Flags().Duration("every", 0, "with a directory: keep running, and take a backup at this `INTERVAL`")
+	metricsAddr := cmd.Flags().String("metrics", "", "with --every: serve the time of the last complete backup at `HOST:PORT`/metrics")
 	cmd.MarkFlagsMutuallyExclusive("check", "keep")
+	cmd.MarkFlagsMutuallyExclusive("check", "every")
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		path := args[0]
 		if *isCheck {
 			return checkBackup(ctx, e, path)
+		}
+		if cmd.Flags().Changed("every") || *metricsAddr != "" {
+			if *every < time.Second || !isDirectory(path) {
+				return cmdkit.UsageError(errors.New("scheduled backups need an existing directory, and --every with 1s or more"))
+			}
+			schedule := BackupSchedule{client: a, dir: path, keep: int(*keep), interval: *every}
+			return schedule.run(ctx, *metricsAddr)
 		}
 		if err := a.ResolveURLAndToken(); err != nil {
 			return err
@@ -83,6 +97,8 @@ the backup can restart only within its first 16 MiB. Later it fails with exit co
 	return cmd
 }
 
+var errDamagedRecords = errors.New("damaged records")
+
 func printBackup(out io.Writer, s archive.Summary) error {
 	total := 0
 	var rows []string
@@ -98,7 +114,7 @@ func printBackup(out io.Writer, s archive.Summary) error {
 		fmt.Fprintf(out, "✗ %s was damaged in the store, and is missing\n", cmdkit.Printable(key))
 	}
 	if len(s.Damaged) > 0 {
-		return cmdkit.ProblemError(fmt.Errorf("the backup is missing %d damaged records: keep the previous backup too", len(s.Damaged)))
+		return cmdkit.ProblemError(fmt.Errorf("the backup is missing %d %w: keep the previous backup too", len(s.Damaged), errDamagedRecords))
 	}
 	return nil
 }
@@ -122,15 +138,23 @@ func listDatedBackups(dir string) (paths []string, err error) {
 	return paths, err
 }
 
-// saveBackupInDirectory deletes old backups only after a complete new one. If keep is 0, it deletes none.
+func datedBackupPath(dir string, began time.Time) string {
+	return filepath.Join(dir, began.UTC().Format(datedBackupName))
+}
+
+// saveBackupInDirectory deletes old backups only after a complete new one.
 func (a backupClient) saveBackupInDirectory(ctx context.Context, dir string, keep int) error {
-	path := filepath.Join(dir, time.Now().UTC().Format(datedBackupName))
+	path := datedBackupPath(dir, time.Now())
 	if err := a.saveBackup(ctx, path); err != nil {
 		return err
 	}
+	return a.rotateBackups(path, keep)
+}
 
+// rotateBackups deletes the oldest backups beside the new one at path. If keep is 0, it deletes none.
+func (a backupClient) rotateBackups(path string, keep int) error {
 	fmt.Fprintln(a.env.Stdout, "written to", path)
-	others, err := listDatedBackups(dir)
+	others, err := listDatedBackups(filepath.Dir(path))
 	if err != nil || keep <= 0 {
 		return err
 	}

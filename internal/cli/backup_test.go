@@ -38,7 +38,9 @@ var cup = game.Game{Name: "cup", Room: game.RoomOf(
 		c.After("end", time.Millisecond)
 		return game.None{}, nil
 	}, game.Anyone),
-	game.OnTimer("end", func(_ *int, c *game.RoomContext) { c.Broadcast("ranking", struct{ Scores []int }{Scores: make([]int, 5000)}) }),
+	game.OnTimer("end", func(_ *int, c *game.RoomContext) {
+		c.Broadcast("ranking", struct{ Scores []int }{Scores: make([]int, 5000)})
+	}),
 )}
 
 // testNode is a real node in the test's process.

@@ -35,7 +35,7 @@ func writeMetrics(p *page) error {
 	p.addBlock("# Metrics")
 	p.addBlock("Each node serves these at `/metrics` of its admin port, beside Go's usual `go_` and `process_` metrics.\n" +
 		"A metric with labels may be missing until it has a value. No label is the name of a player or a room.\n" +
-		"Those under *bridge* come from `gamed room bridge`.")
+		"Those under *backup* come from `gamed backup --every`, and those under *bridge* from `gamed room bridge`.")
 	section := ""
 	for _, m := range metrics {
 		if subsystem := strings.Split(m.name, "_")[1]; subsystem != section {
@@ -48,7 +48,7 @@ func writeMetrics(p *page) error {
 	return nil
 }
 
-// listNodeMetrics returns the metrics of a node with a data directory and of a bridge, sorted by name.
+// listNodeMetrics returns the metrics of a node with a data directory, of a bridge and of scheduled backups, sorted by name.
 func listNodeMetrics() ([]metric, error) {
 	dir, err := os.MkdirTemp("", "gamed-reference")
 	if err != nil {
@@ -66,6 +66,7 @@ func listNodeMetrics() ([]metric, error) {
 	options.LogDropped = func() uint64 { return 0 }
 	options.Registry = prometheus.NewRegistry()
 	(&cli.Bridge{Metrics: options.Registry}).RegisterMetrics()
+	(&cli.BackupSchedule{}).RegisterMetrics(options.Registry)
 	n, err := node.New(options)
 	if err != nil {
 		return nil, err
