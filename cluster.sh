@@ -17,7 +17,9 @@ Usage: ./cluster.sh COMMAND
   renew [FILE]                renew the certificates. FILE has a certificate of your own for players, with its chain and key
   secret NAME                 print admin.token, operator.token, viewer.token, backup.token or ca.pem
   export-secrets              write all keys and tokens to standard output, as a tar archive
-  import-secrets              read them from standard input, before the nodes start
+  import-secrets [--replace]  read them from standard input: on a new machine, or after the volume "secrets" was lost. It replaces no key
+                              of a cluster that has state. --replace does, and first saves the current keys here
+  recover-secrets             go on with the nodes' copies, if the volume "secrets" was lost and you have no archive
 
 WAIT_SECONDS (600) is how long a node may take to become ready.
 END
@@ -165,12 +167,63 @@ await_ready() {
 	done
 }
 
+# write_setting NAME [VALUE] replaces a line of .env. Without a value it deletes the line.
+write_setting() {
+	local file=$root/.env others
+	[ $# -eq 2 ] || grep -qs "^$1=" "$file" || return 0
+	touch "$file"
+	others=$(sed "/^$1=/d" "$file")
+	printf '%s%s' "${others:+$others$'\n'}" "${2+$1=$2$'\n'}" >"$file"
+}
+
+# In 0.4.0, init exits when it has done its work. Docker starts it again and again, which holds the volume too, but it is never healthy.
+is_init_a_service() {
+	local help
+	help=$(docker run --rm --network none "$image" init --help 2>/dev/null) || return 0 # a broken image is no old one
+	[[ $help == *GAMED_INIT_HOLD* ]]
+}
+
+# adapt_to_image keeps "up" working with the image that the cluster should run.
+adapt_to_image() {
+	if is_init_a_service; then
+		write_setting GAMED_INIT_CONDITION
+	else
+		write_setting GAMED_INIT_CONDITION service_started
+	fi
+}
+
+# replace_init starts init with the current image and settings, and waits until it has written its files.
+replace_init() {
+	local id end=$((SECONDS + wait_seconds))
+	compose up --detach --no-deps --no-build --force-recreate init >&2
+	id=$(container_of init)
+	until docker exec "$id" /gamed node health >/dev/null 2>&1; do
+		if has_crashed init || ((SECONDS >= end)); then
+			docker logs --tail 1 "$id" >&2
+			fail "init has failed. The nodes are not affected"
+		fi
+		sleep 0.5
+	done
+}
+
+# replace_helpers gives the current image, settings and rules to the services that no player depends on.
+replace_helpers() {
+	local service
+	is_init_a_service || return 0 # they keep the newer image
+	replace_init
+	for service in backup prometheus alertmanager; do
+		[ -z "$(containers --quiet --filter "label=com.docker.compose.service=$service" --filter status=running --filter status=restarting)" ] ||
+			compose up --detach --no-deps --no-build --force-recreate "$service" >&2
+	done
+}
+
 # replace_node NODE stops a node, which hands its players over, and starts a new container on the same volume.
 replace_node() { compose up --detach --no-deps --no-build --force-recreate "$1" >&2; }
 
 # replace_nodes replaces all nodes, and stops at the first that fails.
 replace_nodes() {
 	local node replaced=()
+	adapt_to_image
 	for node in $(list_nodes); do
 		replaced+=("$node")
 		replace_node "$node" || return
@@ -191,6 +244,7 @@ remove_unnamed_images() {
 return_to() {
 	local node down='' up=''
 	docker tag "$1" "$image"
+	adapt_to_image
 	start_stopped_nodes
 	for node in $(list_nodes); do
 		if [ "$(inspect '{{.Image}}' "$(container_of "$node")")" = "$1" ]; then
@@ -238,6 +292,7 @@ upgrade() {
 
 	if replace_nodes; then
 		say "upgraded: all nodes run $1. To go back: ./cluster.sh rollback"
+		replace_helpers
 		return
 	fi
 	[ "$new" != "$old" ] || fail "the image is the same as before. Correct the settings, and run ./cluster.sh restart"
@@ -252,6 +307,7 @@ rollback() {
 	previous=$(image_id "$image-previous") || fail "there was no upgrade: the image $image-previous does not exist"
 	return_to "$previous"
 	say "rolled back: all nodes run $image-previous"
+	replace_helpers
 }
 
 restart() {
@@ -259,16 +315,15 @@ restart() {
 	start_stopped_nodes # a node that the last settings have broken must not keep the corrected ones out
 	await_ready || fail "no ready node was stopped: see ./cluster.sh check"
 	replace_nodes || fail "the restart has stopped. Correct the settings, and run it again"
+	replace_helpers
 }
 
 # set_profile_more on|off writes COMPOSE_PROFILES to .env, so that "up" and "down" know how many nodes there are.
 set_profile_more() {
-	local file=$root/.env profiles others
-	touch "$file"
+	local profiles
 	profiles=$(list_profiles | sed '/^more$/d; /^$/d')
 	[ "$1" = off ] || profiles+=$'\nmore'
-	others=$(sed '/^COMPOSE_PROFILES=/d' "$file")
-	printf '%sCOMPOSE_PROFILES=%s\n' "${others:+$others$'\n'}" "$(xargs <<<"$profiles" | tr ' ' ,)" >"$file"
+	write_setting COMPOSE_PROFILES "$(xargs <<<"$profiles" | tr ' ' ,)"
 }
 
 # delete_node NODE removes a node's container and its state.
@@ -361,6 +416,7 @@ save_state() {
 # restore keep|ask|replace FILE starts a new cluster from a backup. The first argument says what to do if nodes have state.
 restore() {
 	local mode=$1 file=$2 node all_nodes=(gamed-{1..5}) used_nodes=()
+	[ ! -d "$file" ] || usage_error "$file is a directory: name one of its files"
 	if [ ! -f "$file" ]; then # a pipe can be read only once
 		[ "$file" = - ] || [ -r "$file" ] || usage_error "cannot read $file"
 		spool=$(mktemp)
@@ -377,6 +433,11 @@ restore() {
 		used_nodes+=("$node")
 	done
 	run_once cli backup --check - <"$file" >&2 || fail "the backup failed verification; nothing was changed"
+	has_secret node/guest.json || has_secret guest.json ||
+		say "warning: there are no keys here, so new ones are made, and old tokens are invalid. If you have the old keys, run" \
+			"./cluster.sh import-secrets --replace <secrets.tar afterwards"
+	run_once init >&2 || fail "init has failed; nothing was changed"
+	adapt_to_image
 	if ((${#used_nodes[@]} > 0)); then
 		[ "$mode" = replace ] || confirm_replace
 		save_state "${used_nodes[@]}"
@@ -388,7 +449,6 @@ restore() {
 			delete_node "$node"
 		done
 	fi
-	run_once init >&2
 	run_once gamed-1 restore - --data-dir /data <"$file" >&2 || fail "the restore has failed. Run it again with --replace"
 	# Of five nodes, three empty ones could found a cluster without the first.
 	compose up --detach --no-build gamed-1 gamed-2 gamed-3 >&2
@@ -407,6 +467,8 @@ renew() {
 	say "the nodes read the new certificates within seconds"
 }
 
+has_secret() { docker cp "$init_container:/secrets/$1" - >/dev/null 2>&1; }
+
 secret() {
 	read_project
 	docker cp "$init_container:/secrets/$1" - 2>/dev/null | tar -xOf - 2>/dev/null ||
@@ -417,19 +479,61 @@ export_secrets() {
 	[ ! -t 1 ] || usage_error "send the archive to a file: ./cluster.sh export-secrets >secrets.tar"
 	[ ! -f /dev/fd/1 ] || chmod 600 /dev/fd/1
 	read_project
+	has_secret ca.key || fail "there are no secrets to export. If the cluster has run before, see: ${compose_command[*]} logs init"
 	docker cp "$init_container:/secrets/." -
 }
 
-import_secrets() {
+# recover_secrets FLAG… rebuilds the volume "secrets" while the nodes run on.
+recover_secrets() {
 	read_project </dev/null
-	[ -z "$(containers --quiet --filter label=gamed.role=node --filter status=running)" ] ||
-		fail "the nodes run with other secrets. Stop them first: ${compose_command[*]} stop"
+	run_once init "$@" >&2 || fail "the secrets were not recovered"
+	replace_init </dev/null
+	say "the secrets are complete. Export them now: ./cluster.sh export-secrets >secrets.tar"
+}
+
+has_any_state() {
+	local node
+	for node in gamed-{1..5}; do
+		if has_state "$node"; then return 0; fi
+	done
+	return 1
+}
+
+# import_secrets keep|replace reads an archive. The argument says what to do with keys that are in use.
+import_secrets() {
+	local saved running
+	[ ! -t 0 ] || usage_error "the archive comes from standard input: ./cluster.sh import-secrets <secrets.tar"
+	spool=$(mktemp)
+	cat >"$spool"
+	exec </dev/null
+	[[ $(tar -tf "$spool" 2>/dev/null) == *ca.key* ]] || fail "nothing was changed: this is no archive of ./cluster.sh export-secrets"
+
+	read_project
+	if { has_secret ca.pem || has_secret node/ca.pem; } && has_any_state; then
+		if [ "$1" = keep ]; then
+			recover_secrets --recover-from - <"$spool"
+			return
+		fi
+		saved=before-import-$(date -u +%Y%m%dT%H%M%SZ).tar
+		(umask 077 && docker cp "$init_container:/secrets/." - >"$saved") || fail "cannot write $saved; nothing was changed"
+		say "the current keys are saved in $saved"
+	fi
+
+	# Nodes with different keys refuse each other, so all of them stop at once.
+	running=$(containers --quiet --filter label=gamed.role=node --filter status=running)
+	[ -z "$running" ] || xargs docker stop <<<"$running" >/dev/null
+	docker stop "$init_container" >/dev/null
 	# The archive names the owner. With --archive, Docker would look for it in /etc/passwd, which the image lacks.
-	docker cp - "$init_container:/secrets"
+	docker cp - "$init_container:/secrets" <"$spool"
+	if [ -n "$running" ]; then
+		compose up --detach --no-build >&2
+		await_ready || fail "the secrets are imported, but the nodes are not ready: see ./cluster.sh check"
+	fi
+	say "the secrets are imported"
 }
 
 case ${1:-} in
-scale | upgrade | rollback | restart | restore | renew | import-secrets) take_lock "$1" ;;
+scale | upgrade | rollback | restart | restore | renew | import-secrets | recover-secrets) take_lock "$1" ;;
 esac
 
 # The first word is the command, and the number after the colon says how many arguments follow.
@@ -449,7 +553,12 @@ restore:3)
 	restore replace "$4"
 	;;
 export-secrets:0) export_secrets ;;
-import-secrets:0) import_secrets ;;
+import-secrets:0) import_secrets keep ;;
+import-secrets:1)
+	[ "$2" = --replace ] || usage_error "the archive comes from standard input: ./cluster.sh import-secrets <$2"
+	import_secrets replace
+	;;
+recover-secrets:0) recover_secrets --recover </dev/null ;;
 scale:* | upgrade:* | rollback:* | restart:* | backup:* | restore:* | renew:* | secret:* | *-secrets:*)
 	usage_error "wrong number of arguments for $1"
 	;;

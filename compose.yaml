@@ -1,11 +1,13 @@
 # Three nodes on one machine, behind one address. It works with today's Compose and with docker-compose 1.29.
 #
 #   docker compose up                                   players: 127.0.0.1:7300 (TCP, WebSocket, pages); console: http://127.0.0.1:7303
-#   docker compose --profile monitoring up --detach     adds Grafana (http://127.0.0.1:3000) and Prometheus
+#   docker compose --profile monitoring up --detach     adds Grafana (http://127.0.0.1:3000), Prometheus and Alertmanager
+#   docker compose --profile backup up --detach         adds a daily backup into ./backups
 #   docker compose run --rm load                        a load test
 #   ./cluster.sh                                        check, scale, upgrade, roll back, back up, restore, renew certificates
 #
-# .env.example has the settings. Accounts and rooms are in named volumes: only "down --volumes" deletes them.
+# .env.example has the settings. Accounts, rooms and keys are in named volumes. "down --volumes" deletes them, and so does a prune while
+# the cluster is stopped. docs/guides/compose.md has a checklist for production.
 
 x-locked: &locked
   read_only: true
@@ -20,13 +22,22 @@ x-open-files: &open-files
     soft: ${GAMED_NOFILE:-20000}
     hard: ${GAMED_NOFILE:-20000}
 
+# "./cluster.sh rollback" changes the condition for an image of 0.4.0, whose init does not keep running.
+x-after-init: &after-init
+  init:
+    condition: ${GAMED_INIT_CONDITION:-service_healthy}
+
+x-alerting: &alerting
+  GAMED_ALERTS_TO: ${GAMED_ALERTS_TO:-}
+  GAMED_SMTP: ${GAMED_SMTP:-}
+  GAMED_HEARTBEAT_URL: ${GAMED_HEARTBEAT_URL:-}
+
 x-node: &node
   <<: *locked
   image: ${GAMED_IMAGE:-gamed:dev}
   pull_policy: never
   restart: unless-stopped
-  depends_on:
-    init: {condition: service_completed_successfully}
+  depends_on: *after-init
   labels:
     gamed.role: node
     gamed.bind: ${GAMED_BIND:-127.0.0.1} # a change replaces the nodes, so that they read the new settings of init
@@ -63,7 +74,8 @@ x-node: &node
     start_period: 2m
 
 services:
-  # Builds the image, makes the secrets that are missing, writes the nodes' security settings, and ends.
+  # Builds the image, makes the secrets at the first start, and writes the settings of the nodes and of Alertmanager.
+  # Then it keeps running, so that a prune does not delete the volume "secrets". If "up" calls it unhealthy, read: docker compose logs init
   init:
     <<: *locked
     image: ${GAMED_IMAGE:-gamed:dev}
@@ -73,8 +85,17 @@ services:
       args:
         GO_IMAGE: ${GO_IMAGE:-golang:1.26}
     entrypoint: [/gamed, init, /secrets, "--bind=${GAMED_BIND:-127.0.0.1}", "--hosts=${GAMED_HOSTS:-localhost}"]
+    environment:
+      <<: *alerting
+      GAMED_INIT_HOLD: 127.0.0.1:7303
+    restart: unless-stopped
     network_mode: none
-    healthcheck: {disable: true}
+    healthcheck:
+      test: ["CMD", "/gamed", "node", "health"]
+      interval: 3s
+      timeout: 10s
+      retries: 3
+      start_period: 1m
     volumes: ["secrets:/secrets", "node-secrets:/secrets/node", "monitoring-secrets:/secrets/monitoring"]
 
   gamed-1:
@@ -139,6 +160,23 @@ services:
     logging: {driver: none} # backups and tokens pass through its output
     volumes: ["secrets:/secrets", "node-secrets:/secrets/node"]
 
+  backup:
+    <<: *locked
+    profiles: [backup]
+    image: ${GAMED_IMAGE:-gamed:dev}
+    pull_policy: never
+    restart: unless-stopped
+    depends_on: [proxy]
+    # The directory may belong to anybody. These two rights let it write there, and give each file to the directory's owner.
+    user: "0:0"
+    cap_add: [DAC_OVERRIDE, CHOWN]
+    environment:
+      GAMED_SERVER: proxy:7303
+      GAMED_ADMIN_TOKEN_FILE: /secrets/backup.token
+    command: [backup, /backups, "--every=${GAMED_BACKUP_EVERY:-24h}", "--keep=${GAMED_BACKUP_KEEP:-14}", "--metrics=0.0.0.0:7304"]
+    healthcheck: {disable: true}
+    volumes: ["${GAMED_BACKUP_DIR:-./backups}:/backups", "secrets:/secrets:ro"]
+
   # It plays without tokens, so it is for a cluster on loopback. Add flags like this: docker compose run --rm load --players 2000
   # After a change of the scenario, run: docker compose build load
   load:
@@ -163,17 +201,34 @@ services:
     profiles: [monitoring]
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
     restart: unless-stopped
-    depends_on:
-      init: {condition: service_completed_successfully}
+    depends_on: *after-init
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
       - --storage.tsdb.retention.time=7d
+      - --web.external-url=http://127.0.0.1:${PROMETHEUS_PORT:-9090}
     volumes:
       - ./deploy/prometheus:/etc/prometheus:ro
       - monitoring-secrets:/secrets/monitoring:ro
       - prometheus:/prometheus
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
+
+  alertmanager:
+    <<: *locked
+    profiles: [monitoring]
+    image: ${ALERTMANAGER_IMAGE:-prom/alertmanager:v0.28.1}
+    restart: unless-stopped
+    depends_on: *after-init
+    environment: *alerting # a change replaces the container, so that it reads the new settings of init
+    command:
+      - --config.file=/secrets/monitoring/alertmanager.yml
+      - --storage.path=/alertmanager
+      - --cluster.listen-address=
+      - --web.external-url=http://127.0.0.1:${ALERTMANAGER_PORT:-9093}
+    volumes:
+      - monitoring-secrets:/secrets/monitoring:ro
+      - alertmanager:/alertmanager
+    ports: ["127.0.0.1:${ALERTMANAGER_PORT:-9093}:9093"]
 
   grafana:
     <<: *locked
@@ -201,3 +256,4 @@ volumes:
   node-secrets: {}
   monitoring-secrets: {}
   prometheus: {}
+  alertmanager: {}

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/goccy/go-yaml"
+
+	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
 
@@ -46,6 +49,32 @@ func TestAlerts(t *testing.T) {
 		}
 		if !strings.Contains(runbook, "\n## "+n[1]+"\n\n**Players notice:** ") {
 			t.Errorf("%s has no entry in docs/guides/runbook.md that begins with what players notice", n[1])
+		}
+	}
+}
+
+func alertQueries(t *testing.T) (queries []string) {
+	t.Helper()
+	var file struct {
+		Groups []struct{ Rules []struct{ Expr string } }
+	}
+	text, err := os.ReadFile("prometheus/alerts.yml")
+	testkit.Must(t, err)
+	testkit.Must(t, yaml.Unmarshal(text, &file))
+
+	for _, group := range file.Groups {
+		for _, rule := range group.Rules {
+			queries = append(queries, rule.Expr)
+		}
+	}
+	return queries
+}
+
+// A join with gamed_build_info fails while a node has two such series in range, as after an upgrade or a change of addresses.
+func TestQueries_NeedNoJoinForNames(t *testing.T) {
+	for _, expr := range append(dashboardQueries(t), alertQueries(t)...) {
+		if strings.Contains(expr, "gamed_build_info") {
+			t.Errorf("%s: use the labels instance and node, which have the node's name", expr)
 		}
 	}
 }

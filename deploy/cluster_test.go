@@ -240,7 +240,9 @@ func (s *stack) testMetrics(t *testing.T) {
 			if name == "gamed_node_certificate_not_after_seconds" { // only nodes with certificates have it; see TestComposeSecure
 				continue
 			}
-			if strings.HasPrefix(name, "gamed_game_") && strings.Contains(string(reference), "`"+name+"`") { // they appear with their first use
+			// The metrics of games appear with their first use, and those of backups are not a node's.
+			isElsewhere := strings.HasPrefix(name, "gamed_game_") || strings.HasPrefix(name, "gamed_backup_")
+			if isElsewhere && strings.Contains(string(reference), "`"+name+"`") {
 				continue
 			}
 			if !regexp.MustCompile(`(?m)^` + name + `[{ ]`).Match(body) {

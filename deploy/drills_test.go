@@ -100,6 +100,15 @@ func TestAlerts_FireInPrometheus(t *testing.T) {
 // checkDashboard checks that Prometheus accepts the query of each panel.
 func checkDashboard(t *testing.T, page string) {
 	t.Helper()
+	for _, expr := range dashboardQueries(t) {
+		if _, err := query(page, expr); err != nil {
+			t.Errorf("dashboard query %s: %v", expr, err)
+		}
+	}
+}
+
+func dashboardQueries(t *testing.T) (queries []string) {
+	t.Helper()
 	var board struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
@@ -110,11 +119,10 @@ func checkDashboard(t *testing.T, page string) {
 
 	for _, p := range board.Panels {
 		for _, target := range p.Targets {
-			if _, err := query(page, target.Expr); err != nil {
-				t.Errorf("dashboard query %s: %v", target.Expr, err)
-			}
+			queries = append(queries, target.Expr)
 		}
 	}
+	return queries
 }
 
 // startNode runs a node in this process until the test ends. The returned function makes it leave gracefully.
@@ -168,7 +176,7 @@ func query(page, expr string) (names []string, err error) {
 }
 
 // prometheus starts a Prometheus and returns its URL. It has the real rules, but each fires after delay. TestAlerts covers the real delays.
-func prometheus(t *testing.T, delay string, targets []string) string {
+func prometheus(t *testing.T, delay string, targets []string, alertmanagers ...string) string {
 	t.Helper()
 	path := tier.RequireProgram(t, "prometheus", "prometheus")
 	dir := t.TempDir()
@@ -179,7 +187,8 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 	// Only its long delay distinguishes this alert from a planned restart.
 	rules = regexp.MustCompile(`(alert: NodeNotBack\n.*\n +for:) \w+`).ReplaceAll(rules, []byte("$1 3m"))
 	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],
-  scrape_configs: [{job_name: gamed, static_configs: [{targets: ["%s"]}]}]}`, strings.Join(targets, `", "`))
+  scrape_configs: [{job_name: gamed, static_configs: [{targets: %s}]}], alerting: {alertmanagers: [{static_configs: [{targets: %s}]}]}}`,
+		yamlList(targets), yamlList(alertmanagers))
 	if err := errors.Join(err, os.WriteFile(dir+"/alerts.yml", rules, 0o600),
 		os.WriteFile(dir+"/prometheus.yml", []byte(settings), 0o600)); err != nil {
 		t.Fatal(err)
@@ -203,3 +212,5 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 	})
 	return "http://" + addr
 }
+
+func yamlList(items []string) string { return strings.ReplaceAll(fmt.Sprintf("%q", items), " ", ", ") }

@@ -39,7 +39,11 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 	}
 	deposit(1)
 
-	s.dir = ".."
+	const exportKeys = "./cluster.sh export-secrets | tar -xOf - --wildcards '*.key' '*.json' '*.token' | sort | sha256sum"
+	keys := s.shell(exportKeys)
+	s.dir = t.TempDir() // the rollback writes .env
+	output(t, "..", nil, "sh", "-c", `git ls-files -z --cached --others --exclude-standard | tar -c --null -T - --ignore-failed-read | tar -xC "$0"`,
+		s.dir)
 	s.env = append(s.env, "GO_IMAGE="+goImage(t))
 	s.shell("./cluster.sh upgrade")
 	s.awaitHealthy(3)
@@ -48,9 +52,15 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 		t.Errorf("node list printed:\n%s\nwant three nodes of release %s", list, cli.Release)
 	}
 	deposit(2)
+	s.expectUpChangesNothing()
+	holders := s.run("docker", "ps", "--quiet", "--filter", "volume="+s.project+"_secrets")
+	if s.shell(exportKeys) != keys || holders == "" {
+		t.Errorf("after the upgrade the keys differ, or no running container holds them: %q", holders)
+	}
 
 	s.shell("./cluster.sh rollback")
 	s.awaitHealthy(3)
 	s.expectImage(oldImage)
+	s.expectUpChangesNothing()
 	deposit(3)
 }

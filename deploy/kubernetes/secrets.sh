@@ -1,6 +1,6 @@
 #!/bin/sh
-# Prints the Kubernetes Secrets that gamed.yaml and backup.yaml need. It creates missing keys in DIR. Run it again after a change, such as
-# gamed certs renew DIR. The nodes read the new files within about a minute, without a restart.
+# Prints the Kubernetes Secrets that gamed.yaml, backup.yaml and monitoring.sh need. At first it creates the keys in DIR.
+# Run it again after a change, such as gamed certs renew DIR. The nodes read the new files within about a minute, without a restart.
 #
 #   sh deploy/kubernetes/secrets.sh [DIR] | kubectl apply -f -      DIR: deploy/kubernetes/secrets
 #
@@ -13,12 +13,23 @@ umask 077
 mkdir -p "$dir"
 
 has() { [ -s "$dir/$1" ]; }
+
+# New keys would overwrite those of a running cluster, and invalidate the tokens of all players.
+for key in ca.key ca.pem nodes.key players.key gossip.key sign.json admin.tokens; do
+	if ! has "$key" && [ -n "$(kubectl get secret gamed --ignore-not-found --output name 2>/dev/null)" ]; then
+		echo "secrets.sh: $dir/$key is missing, but the cluster has keys. Nothing was changed. Restore the directory from your copy." \
+			"The Secret has all files but ca.key, sign.json and the tokens: kubectl get secret gamed --output yaml." \
+			"To replace all keys, and invalidate all tokens, first run: kubectl delete secret gamed" >&2
+		exit 1
+	fi
+done
+
 has ca.key || "$gamed" certs ca --cluster kubernetes "$dir" >/dev/null
 has nodes.key || "$gamed" certs node "$dir" nodes --shared >/dev/null
 has players.key || "$gamed" certs server "$dir" players play.example.com >/dev/null
 has gossip.key || "$gamed" certs gossip-key "$dir/gossip.key" >/dev/null
 has sign.json || "$gamed" token --new-key EdDSA --auth-key-file "$dir/sign.json" --public "$dir/check.json" >/dev/null
-for role in admin backup; do
+for role in admin backup viewer; do
 	has "$role.token" || "$gamed" certs admin-token --role "$role" --name "$role" "$dir/admin.tokens" >"$dir/$role.token"
 done
 
@@ -33,3 +44,5 @@ print_secret() {
 print_secret gamed ca.pem nodes.pem nodes.key players.pem players.key gossip.key check.json admin.tokens
 echo ---
 print_secret gamed-backup backup.token
+echo ---
+print_secret gamed-monitoring viewer.token

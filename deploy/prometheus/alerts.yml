@@ -4,6 +4,14 @@
 groups:
   - name: gamed
     rules:
+      - alert: Watchdog
+        expr: vector(1)
+        labels: {severity: none}
+        annotations:
+          summary: 'Alerting works. This alert always fires, so that its absence shows a failure of the monitoring'
+          players: 'Nothing.'
+          runbook: docs/guides/runbook.md#watchdog
+
       - alert: ClusterDown
         expr: absent(up{job="gamed"} == 1)
         for: 15s
@@ -31,22 +39,13 @@ groups:
           players: 'Nothing yet. The cluster still counts on this node, so the next stop or crash could hurt.'
           runbook: docs/guides/runbook.md#nodenotback
 
-      - alert: NodeAiling
-        expr: max by (member) (gamed_cluster_member_ailing) == 1
+      - alert: NodeSlow
+        expr: max by (member) (gamed_cluster_member_slow) == 1 or max by (member) (gamed_cluster_member_ailing) == 1
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.member }} is or was slow, and gives its partitions away'
-          players: 'Calls were slow or failed for some seconds. Now the other nodes do its work.'
-          runbook: docs/guides/runbook.md#nodeailing
-
-      - alert: NodeSlow
-        expr: max by (member) (gamed_cluster_member_slow) == 1 unless max by (member) (gamed_cluster_member_ailing) == 1
-        for: 30s
-        labels: {severity: page}
-        annotations:
-          summary: '{{ $labels.member }} takes over 0.25 s for a test write, or its store fails, and it cannot be taken out'
-          players: 'Calls are slow, because changes wait for this node.'
+          summary: '{{ $labels.member }} is or was slow, or its store fails'
+          players: 'Calls are slow or fail, until the other nodes have taken over its partitions.'
           runbook: docs/guides/runbook.md#nodeslow
 
       - alert: NodeCutOff
@@ -194,41 +193,6 @@ groups:
           players: 'Nothing yet. When it is full, the node loses its partitions and cannot restart.'
           runbook: docs/guides/runbook.md#disknearlyfull
 
-      - alert: SlowClients
-        expr: rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: '{{ $labels.instance }} closes players who read too slowly'
-          players: 'Players with a bad network are reconnected often.'
-          runbook: docs/guides/runbook.md#slowclients
-
-      - alert: PushesDropped
-        expr: sum by (instance, node, reason) (rate(gamed_listener_dropped_total{reason=~"conflated|droppable"}[5m])) > 100
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: '{{ $labels.instance }} drops pushes that clients do not read in time ({{ $labels.reason }})'
-          players: 'Moving things jump instead of gliding.'
-          runbook: docs/guides/runbook.md#pushesdropped
-
-      - alert: FramesDropped
-        expr: sum by (instance, node, reason) (rate(gamed_listener_dropped_total{reason=~"cast_over_rate|ping_over_rate"}[5m])) > 100
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: '{{ $labels.instance }} drops what clients send over their rate ({{ $labels.reason }})'
-          players: 'Some input has no effect.'
-          runbook: docs/guides/runbook.md#framesdropped
-
-      - alert: NotInDialect
-        expr: increase(gamed_listener_dropped_total{reason="not_in_dialect"}[15m]) > 0
-        labels: {severity: ticket}
-        annotations:
-          summary: '{{ $labels.instance }} had frames that a JSON client cannot be shown'
-          players: 'Players with a JSON client miss a message.'
-          runbook: docs/guides/runbook.md#notindialect
-
       - alert: ConnectionsRefused
         expr: sum by (instance, node, reason) (rate(gamed_listener_refused_total[1m])) > 1
         for: 1m
@@ -237,15 +201,6 @@ groups:
           summary: '{{ $labels.instance }} refuses connections ({{ $labels.reason }})'
           players: 'New players cannot connect, and get no message.'
           runbook: docs/guides/runbook.md#connectionsrefused
-
-      - alert: ConnectionFlood
-        expr: sum by (instance, node) (rate(gamed_listener_closed_total{reason=~"hello_timeout|crowded|garbage|tls|proxy"}[1m])) > 200
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: 'Hundreds of connections a second come to {{ $labels.instance }} and never log in'
-          players: 'Nothing, as long as the reason `crowded` is rare. Otherwise some logins need a second attempt.'
-          runbook: docs/guides/runbook.md#connectionflood
 
       - alert: LoginsRefused
         expr: sum by (instance, node) (rate(gamed_listener_closed_total{reason=~"bad_token|expired_token"}[5m])) > 10
@@ -263,6 +218,15 @@ groups:
           summary: '{{ $labels.instance }} runs out of open files'
           players: 'New players are refused. Connected players stay connected.'
           runbook: docs/guides/runbook.md#nofiledescriptors
+
+      - alert: ProxyDown
+        expr: up{job="gamed-proxy"} == 0 or (haproxy_backend_active_servers{proxy="nodes"} == 0 and on () gamed_node_ready == 1)
+        for: 15s
+        labels: {severity: page}
+        annotations:
+          summary: 'The proxy does not respond, or reaches no node'
+          players: 'Nobody can play. Apps show "connecting".'
+          runbook: docs/guides/runbook.md#proxydown
 
       - alert: ProxyFull
         expr: haproxy_process_current_connections{job="gamed-proxy"} / haproxy_process_max_connections > 0.85
@@ -319,6 +283,22 @@ groups:
           summary: 'Work on {{ $labels.instance }} has not advanced for {{ $value }} s'
           players: 'Some wait for a reply, a message or a timer.'
           runbook: docs/guides/runbook.md#workstuck
+
+      - alert: BackupOverdue
+        # The schedule is that of gamed backup --every, or of the CronJob on Kubernetes. The last part fires if neither has reported for an
+        # hour, because it was stopped, cannot start, or was never set up.
+        expr: time() - max(last_over_time(gamed_backup_last_success_timestamp_seconds[1h]))
+          > 1.5 * max(last_over_time(gamed_backup_interval_seconds[1h]))
+          or time() - max(kube_cronjob_status_last_successful_time{cronjob="gamed-backup"} or kube_cronjob_created{cronjob="gamed-backup"})
+          > 36 * 3600
+          or (count(up{job="gamed"} offset 1h) unless on () last_over_time(gamed_backup_interval_seconds[1h])
+          unless on () kube_cronjob_created{cronjob="gamed-backup"})
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The last complete backup is too old, or no backups are scheduled'
+          players: 'Nothing yet. If the disks are lost now, so is everything since the last backup.'
+          runbook: docs/guides/runbook.md#backupoverdue
 
       - alert: LogLinesLost
         expr: increase(gamed_log_dropped_lines_total[5m]) > 0

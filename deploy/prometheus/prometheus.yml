@@ -7,6 +7,11 @@ global:
 rule_files:
   - alerts.yml
 
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets: ["alertmanager:9093"]
+
 scrape_configs:
   - job_name: gamed
     authorization:
@@ -26,6 +31,12 @@ scrape_configs:
 
   - job_name: gamed-proxy
     params:
-      scope: [global]
+      scope: [global, backend]
     static_configs:
       - targets: ["proxy:8405"]
+
+  - job_name: gamed-backup
+    dns_sd_configs: # a target only with the profile backup
+      - {names: [backup], type: A, port: 7304, refresh_interval: 10s}
+    relabel_configs:
+      - {target_label: __address__, replacement: "backup:7304"}

@@ -55,7 +55,7 @@ func addDeployFiles(checkout fs.FS, name string, files map[string]string) error 
 		files[edit.file] = strings.ReplaceAll(files[edit.file], edit.old, edit.replacement)
 	}
 
-	files[".gitignore"] += "/.env\n/secrets/\ngamed-show/\n*.gamed\n*.tar\n/.cluster*.lock\n"
+	files[".gitignore"] += "/.env\n/secrets/\n/backups/\ngamed-show/\n*.gamed\n*.tar\n/.cluster*.lock\n"
 	return nil
 }
 
