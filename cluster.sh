@@ -532,6 +532,17 @@ import_secrets() {
 	say "the secrets are imported"
 }
 
+# report_failed_init adds what no node can know to "check": the nodes run on with their copies when the originals are lost.
+report_failed_init() {
+	local id
+	for id in $(compose ps --all --quiet init </dev/null); do
+		if [[ $(inspect '{{.State.Status}} {{.State.ExitCode}}' "$id") == restarting\ [1-9]* ]]; then
+			docker logs --tail 1 "$id" >&2
+			fail "init fails, so the next \"up\" will fail too"
+		fi
+	done
+}
+
 case ${1:-} in
 scale | upgrade | rollback | restart | restore | renew | import-secrets | recover-secrets) take_lock "$1" ;;
 esac
@@ -563,10 +574,13 @@ scale:* | upgrade:* | rollback:* | restart:* | backup:* | restore:* | renew:* | 
 	usage_error "wrong number of arguments for $1"
 	;;
 *)
+	status=0
 	if [ -t 0 ] && [ -t 1 ]; then
-		compose run --rm --no-deps cli "$@"
+		compose run --rm --no-deps cli "$@" || status=$?
 	else
-		run_once cli "$@"
+		run_once cli "$@" || status=$?
 	fi
+	[ "$1" != check ] || report_failed_init
+	exit $status
 	;;
 esac
