@@ -33,7 +33,8 @@ func newProduction(t *testing.T, settings string) *production {
 	s := &production{secureStack: secureStack{newStack(t, t.TempDir(), "GAMED_BIND="+bind, "GAMED_HOSTS=play.example.com"), t.TempDir()}}
 	s.players = strings.Replace(s.players, "127.0.0.1", bind, 1)
 	output(t, "..", nil, "cp", "-r", "compose.yaml", "cluster.sh", "deploy", s.dir)
-	testkit.Must(t, os.WriteFile(s.dir+"/.env", []byte("COMPOSE_PROFILES=backup\nGAMED_BACKUP_EVERY=5s\nGAMED_BACKUP_KEEP=2\n"+settings), 0o600))
+	settings += "COMPOSE_PROFILES=backup\nGAMED_BACKUP_EVERY=5s\nGAMED_BACKUP_KEEP=2\n"
+	testkit.Must(t, os.WriteFile(s.dir+"/.env", []byte(settings), 0o600))
 	s.run("docker", "tag", serverImage(t), s.image)
 	return s
 }
@@ -194,7 +195,8 @@ func monitoringImage(t *testing.T, program, dataDir string) string {
 		}
 		testkit.Must(t, errors.Join(os.Mkdir(root.dir+dataDir, 0o755), os.Chown(root.dir+dataDir, 65534, 65534)))
 		root.importAs(image+"-base", []string{"PATH=/bin"})
-		output(t, "", nil, "sh", "-c", `printf 'FROM %s-base\nUSER 65534\nENTRYPOINT ["%s"]\n' "$0" "$1" | docker build --tag "$0" -`, image, program)
+		output(t, "", nil, "sh", "-c", `printf 'FROM %s-base\nUSER 65534\nENTRYPOINT ["%s"]\n' "$0" "$1" | docker build --tag "$0" -`,
+			image, program)
 	})
 }
 

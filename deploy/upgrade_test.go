@@ -42,8 +42,8 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 	const exportKeys = "./cluster.sh export-secrets | tar -xOf - --wildcards '*.key' '*.json' '*.token' | sort | sha256sum"
 	keys := s.shell(exportKeys)
 	s.dir = t.TempDir() // the rollback writes .env
-	output(t, "..", nil, "sh", "-c", `git ls-files -z --cached --others --exclude-standard | tar -c --null -T - --ignore-failed-read | tar -xC "$0"`,
-		s.dir)
+	const copyTree = `git ls-files -z --cached --others --exclude-standard | tar -c --null -T - --ignore-failed-read | tar -xC "$0"`
+	output(t, "..", nil, "sh", "-c", copyTree, s.dir)
 	s.env = append(s.env, "GO_IMAGE="+goImage(t))
 	s.shell("./cluster.sh upgrade")
 	s.awaitHealthy(3)

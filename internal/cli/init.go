@@ -55,7 +55,7 @@ func newInit(e *Env) *cobra.Command {
 		Short: "Create all secrets of a cluster, and the settings that use them",
 		Long: `Creates what is missing in DIR: a CA, one certificate for all nodes and one for players, the gossip key, the keys that
 sign the tokens of players and guests, and a token for each of the roles admin, operator, viewer and backup. It keeps existing files, but
-replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before the nodes start. To renew certificates, run
+replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before the nodes. To renew certificates, run
 gamed certs renew DIR.
 
 DIR/node gets what a node needs, with the settings in gamed.yaml. Give each node that directory, under the same path. Nodes can sign
@@ -86,7 +86,7 @@ Environment:
 	certificate := cmd.Flags().String("players-certificate", "",
 		"`FILE` with your own certificate for players, its chain and its key; - is stdin")
 	isRecovery := cmd.Flags().Bool("recover", false, "rebuild the lost files of DIR from the nodes' copies in DIR/node")
-	archive := cmd.Flags().String("recover-from", "", "like --recover, and take the other keys from a tar archive of DIR in `FILE`; - is stdin")
+	archive := cmd.Flags().String("recover-from", "", "like --recover, with the other keys from a tar archive of DIR in `FILE`; - is stdin")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		addr, err := netip.ParseAddr(strings.Trim(*bind, "[]"))
 		if err != nil {
