@@ -139,3 +139,11 @@ func TestVerdict_ShowsEachDegradedReasonOnce(t *testing.T) {
 		t.Errorf("findings = %+v, want the other nodes' reason once", v.Findings)
 	}
 }
+
+func TestVerdict_IgnoredWarningDoesNotHideDegradation(t *testing.T) {
+	v := verdictOf(Member{Node: "a", State: "alive", Degraded: []string{"too few nodes"},
+		Findings: []Finding{{Level: Warning, Kind: KindDisk}}})
+	if v.IgnoreWarnings(FindingKinds); v.Level != Warning {
+		t.Errorf("verdict = %+v, want a warning", v)
+	}
+}

@@ -86,6 +86,12 @@ func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 
 	addDeadNodesFinding(dead, addFinding)
 	addTableFindings(members, table, alive, addFinding)
+	if len(v.Findings) == 0 { // otherwise another finding has said it already
+		for _, reason := range listDegradedReasons(members) {
+			addFinding(Warning, "", "degraded: %s", reason)
+		}
+	}
+
 	for _, f := range slices.Concat(shared, diagnoseFailoverMemory(members), diagnoseSettings(members)) {
 		v.add(f)
 	}
@@ -104,12 +110,6 @@ func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 		if r.WaitingSeconds >= stuckSeconds {
 			addFinding(Warning, "Its players are waiting. Start the missing nodes, bridges or database; for a slow node see gamed node supervision.",
 				"%s (%s) is stuck: it has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
-		}
-	}
-
-	if len(v.Findings) == 0 { // otherwise another finding has said it already
-		for _, reason := range listDegradedReasons(members) {
-			addFinding(Warning, "", "degraded: %s", reason)
 		}
 	}
 
