@@ -509,8 +509,8 @@ import_secrets() {
 	[[ $(tar -tf "$spool" 2>/dev/null) == *ca.key* ]] || fail "nothing was changed: this is no archive of ./cluster.sh export-secrets"
 
 	read_project
-	if { has_secret ca.pem || has_secret node/ca.pem; } && has_any_state; then
-		if [ "$1" = keep ]; then
+	if has_secret ca.pem || has_secret node/ca.pem; then
+		if [ "$1" = keep ] && has_any_state; then
 			recover_secrets --recover-from - <"$spool"
 			return
 		fi

@@ -157,6 +157,7 @@ func (s *production) testNewMachine(t *testing.T) {
 		return len(backups) == 2 && backups[0] > since
 	})
 	s.run("docker", "stop", s.service("backup"))
+	backups, _ = fs.Glob(os.DirFS(s.dir+"/backups"), "*.gamed") // they may have rotated meanwhile
 	if owner := s.shell("stat -c '%u %a' backups/" + backups[1]); owner != fmt.Sprint(operatorUID, " 600") {
 		t.Errorf("owner and mode of a backup = %s, want those of the directory's owner, and 600", owner)
 	}
