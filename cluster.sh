@@ -16,7 +16,7 @@ Usage: ./cluster.sh COMMAND
                               --replace --yes does not ask
   renew [FILE]                renew the certificates. FILE has a certificate of your own for players, with its chain and key
   secret NAME                 print admin.token, operator.token, viewer.token, backup.token or ca.pem
-  export-secrets              write all keys and tokens to standard output, as a tar archive
+  export-secrets [FILE]       write all keys and tokens as a tar archive, to FILE or standard output
   import-secrets [--replace]  read them from standard input: on a new machine, or after the volume "secrets" was lost. It replaces no key
                               of a cluster that has state. --replace does, and first saves the current keys here
   recover-secrets             go on with the nodes' copies, if the volume "secrets" was lost and you have no archive
@@ -417,8 +417,8 @@ save_state() {
 restore() {
 	local mode=$1 file=$2 node all_nodes=(gamed-{1..5}) used_nodes=()
 	[ ! -d "$file" ] || usage_error "$file is a directory: name one of its files"
+	[ "$file" = - ] || [ -r "$file" ] || usage_error "cannot read $file: check its name and its owner"
 	if [ ! -f "$file" ]; then # a pipe can be read only once
-		[ "$file" = - ] || [ -r "$file" ] || usage_error "cannot read $file"
 		spool=$(mktemp)
 		cat -- "$file" >"$spool"
 		file=$spool
@@ -475,20 +475,33 @@ secret() {
 		fail "there is no secret $1. The first start creates those that ./cluster.sh --help lists"
 }
 
+# export_secrets [FILE] replaces FILE only with a complete archive. The shell's ">" would empty it even if the keys are lost.
 export_secrets() {
-	[ ! -t 1 ] || usage_error "send the archive to a file: ./cluster.sh export-secrets >secrets.tar"
-	[ ! -f /dev/fd/1 ] || chmod 600 /dev/fd/1
+	[ $# -eq 1 ] || [ ! -t 1 ] || usage_error "name a file: ./cluster.sh export-secrets secrets.tar"
+	[ $# -eq 1 ] || [ ! -f /dev/fd/1 ] || chmod 600 /dev/fd/1
 	read_project
 	has_secret ca.key || fail "there are no secrets to export. If the cluster has run before, see: ${compose_command[*]} logs init"
-	docker cp "$init_container:/secrets/." -
+	if [ $# -eq 0 ]; then
+		docker cp "$init_container:/secrets/." -
+		return
+	fi
+
+	spool=$(mktemp -- "$1.XXXXXX")
+	docker cp "$init_container:/secrets/." - >"$spool"
+	mv -- "$spool" "$1"
+	say "the secrets are in $1. Copy it to another machine"
 }
 
 # recover_secrets FLAG… rebuilds the volume "secrets" while the nodes run on.
 recover_secrets() {
 	read_project </dev/null
-	run_once init "$@" >&2 || fail "the secrets were not recovered"
+	docker stop "$init_container" >/dev/null </dev/null # a restart in between would take the files that are not back yet for lost
+	if ! run_once init "$@" >&2; then
+		docker start "$init_container" >/dev/null </dev/null
+		fail "the secrets were not recovered"
+	fi
 	replace_init </dev/null
-	say "the secrets are complete. Export them now: ./cluster.sh export-secrets >secrets.tar"
+	say "the secrets are complete. Export them now: ./cluster.sh export-secrets secrets.tar"
 }
 
 has_any_state() {
@@ -536,10 +549,13 @@ import_secrets() {
 report_failed_init() {
 	local id
 	for id in $(compose ps --all --quiet init </dev/null); do
-		if [[ $(inspect '{{.State.Status}} {{.State.ExitCode}}' "$id") == restarting\ [1-9]* ]]; then
+		case $(inspect '{{.State.Status}} {{.State.ExitCode}}' "$id") in
+		restarting\ [1-9]*)
 			docker logs --tail 1 "$id" >&2
 			fail "init fails, so the next \"up\" will fail too"
-		fi
+			;;
+		exited\ *) ! is_init_a_service || fail "init is stopped, so a prune would delete the keys. Run: ${compose_command[*]} up --detach init" ;;
+		esac
 	done
 }
 
@@ -564,6 +580,10 @@ restore:3)
 	restore replace "$4"
 	;;
 export-secrets:0) export_secrets ;;
+export-secrets:1)
+	[[ $2 != -* && ! -d $2 ]] || usage_error "want export-secrets FILE"
+	export_secrets "$2"
+	;;
 import-secrets:0) import_secrets keep ;;
 import-secrets:1)
 	[ "$2" = --replace ] || usage_error "the archive comes from standard input: ./cluster.sh import-secrets <$2"

@@ -87,7 +87,7 @@ func (s *production) testFirstDay(t *testing.T) {
 	s.shell(fmt.Sprintf("install -d -m 700 -o %d backups", operatorUID))
 	s.compose("up", "--detach")
 	s.awaitCheck()
-	s.shell("./cluster.sh export-secrets >secrets.tar && tar -xf secrets.tar -C " + s.secrets)
+	s.shell("./cluster.sh export-secrets secrets.tar && tar -xf secrets.tar -C " + s.secrets)
 
 	guest := s.dial(t, client.Options{Guest: true})
 	banker := s.dial(t, client.Options{Token: s.shell("./cluster.sh token --role banker banker")})
@@ -107,6 +107,13 @@ docker volume prune --all $own || docker volume prune $own`) // before Docker 23
 	if mounts := s.run("docker", "inspect", "--format", "{{range .Mounts}}{{.Name}}{{end}}", s.service("proxy")); mounts != "" {
 		t.Errorf("the proxy has the volumes %s, want none", mounts)
 	}
+	if mounts := fmt.Sprint(s.inspectNodes("{{range .Mounts}}{{.Name}} {{end}}")); strings.Contains(mounts, s.project+"_secrets") {
+		t.Errorf("the nodes have the volumes %s, want them without the original keys", mounts)
+	}
+
+	s.run("docker", "stop", s.service("init"))
+	s.mustFail("./cluster.sh check", "init is stopped")
+	s.compose("up", "--detach", "init")
 }
 
 func (s *production) testLostSecrets(t *testing.T) {
@@ -120,6 +127,7 @@ func (s *production) testLostSecrets(t *testing.T) {
 			t.Errorf("the log of init = %s, want it to name %s", log, command)
 		}
 
+		s.mustFail("./cluster.sh export-secrets secrets.tar", "no secrets to export") // the import needs the old file
 		s.shell(command)
 		s.compose("up", "--detach")
 		s.expectGuest(t)
@@ -146,7 +154,7 @@ func (s *production) testLostVolumes(t *testing.T) {
 	if s.nodeKeys() != keys {
 		t.Error("the nodes have other keys")
 	}
-	s.shell("./cluster.sh export-secrets >secrets.tar")
+	s.shell("./cluster.sh export-secrets secrets.tar")
 }
 
 func (s *production) testNewMachine(t *testing.T) {

@@ -56,19 +56,21 @@ func TestMonitoring_UsesTheSameRules(t *testing.T) {
 	}
 }
 
-// The stand-in for kubectl reports that the cluster has its Secret.
+// The stand-in for kubectl reports that the cluster has its Secret, or cannot reach the cluster.
 func TestSecrets_ReplaceNoKeyInUse(t *testing.T) {
 	k := newKubelet(t)
-	bin := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(bin, "kubectl"), []byte("#!/bin/sh\necho secret/gamed\n"), 0o700))
-	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	k.applySecrets()
-
 	must(t, os.Remove(filepath.Join(k.keys, "sign.json")))
-	for _, dir := range []string{k.keys, t.TempDir()} {
-		out, err := exec.CommandContext(t.Context(), "sh", "secrets.sh", dir).CombinedOutput()
-		if _, missing := os.Stat(filepath.Join(dir, "sign.json")); err == nil || missing == nil || strings.Contains(string(out), "kind:") {
-			t.Errorf("secrets.sh without sign.json: %v, %s; want a failure, and no new key", err, out)
+
+	bin := t.TempDir()
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	for _, kubectl := range []string{"echo secret/gamed", `[ "$1" = config ]`} {
+		must(t, os.WriteFile(filepath.Join(bin, "kubectl"), []byte("#!/bin/sh\n"+kubectl+"\n"), 0o700))
+		for _, dir := range []string{k.keys, t.TempDir()} {
+			out, err := exec.CommandContext(t.Context(), "sh", "secrets.sh", dir).CombinedOutput()
+			if _, missing := os.Stat(filepath.Join(dir, "sign.json")); err == nil || missing == nil || strings.Contains(string(out), "kind:") {
+				t.Errorf("secrets.sh without sign.json, and the kubectl %q: %v, %s; want a failure, and no new key", kubectl, err, out)
+			}
 		}
 	}
 }

@@ -4,6 +4,7 @@
 #
 #   sh deploy/kubernetes/secrets.sh [DIR] | kubectl apply -f -      DIR: deploy/kubernetes/secrets
 #
+# Choose the namespace in kubectl's context, not with -n: the script looks there for keys that are in use.
 # Keep DIR/ca.key and DIR/sign.json outside the cluster: anybody who has them can add nodes and let players in.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -14,9 +15,19 @@ mkdir -p "$dir"
 
 has() { [ -s "$dir/$1" ]; }
 
+# cluster_has_keys asks the cluster and the namespace of kubectl's current context. If it cannot tell, the script stops.
+cluster_has_keys() {
+	kubectl config current-context >/dev/null 2>&1 || return 1
+	found=$(kubectl get secret gamed --ignore-not-found --output name) || {
+		echo "secrets.sh: $dir has no complete keys, and kubectl cannot tell whether the cluster has some. Nothing was changed" >&2
+		exit 1
+	}
+	[ -n "$found" ]
+}
+
 # New keys would overwrite those of a running cluster, and invalidate the tokens of all players.
 for key in ca.key ca.pem nodes.key players.key gossip.key sign.json admin.tokens; do
-	if ! has "$key" && [ -n "$(kubectl get secret gamed --ignore-not-found --output name 2>/dev/null)" ]; then
+	if ! has "$key" && cluster_has_keys; then
 		echo "secrets.sh: $dir/$key is missing, but the cluster has keys. Nothing was changed. Restore the directory from your copy." \
 			"The Secret has all files but ca.key, sign.json and the tokens: kubectl get secret gamed --output yaml." \
 			"To replace all keys, and invalidate all tokens, first run: kubectl delete secret gamed" >&2
