@@ -50,6 +50,9 @@ FILE appears only when it is complete and its checksum is correct. It contains t
 If FILE is a directory, the backup gets a timestamped name. If it is -, the backup goes to standard output. If a node dies then,
 the backup can restart only within its first 16 MiB. Later it fails with exit code 1, and gamed restore rejects what was written.
 
+--keep counts only the successors that have at least half of a backup's size. So the backups of a cluster that has lost its data do not
+replace the real ones. The command warns while the directory has such a larger backup.
+
 With --every, the command keeps running, and takes a backup whenever the directory's last complete one is that old. It retries after a
 failure. If it runs as root, it gives its files to the directory's owner.`,
 		Example: `  gamed backup monday.gamed
@@ -149,24 +152,6 @@ func (a backupClient) saveBackupInDirectory(ctx context.Context, dir string, kee
 		return err
 	}
 	return a.rotateBackups(path, keep)
-}
-
-// rotateBackups deletes the oldest backups beside the new one at path. If keep is 0, it deletes none.
-func (a backupClient) rotateBackups(path string, keep int) error {
-	fmt.Fprintln(a.env.Stdout, "written to", path)
-	others, err := listDatedBackups(filepath.Dir(path))
-	if err != nil || keep <= 0 {
-		return err
-	}
-
-	others = slices.DeleteFunc(others, func(other string) bool { return other == path }) // with a wrong clock it may not sort last
-	for _, old := range others[:max(len(others)-(keep-1), 0)] {
-		if err := os.Remove(old); err != nil {
-			return err
-		}
-		fmt.Fprintln(a.env.Stdout, "deleted", old)
-	}
-	return nil
 }
 
 // saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.

@@ -84,6 +84,9 @@ func openBackup(e *Env, path string) (*backupSource, error) {
 		}
 		path = backups[len(backups)-1]
 		fmt.Fprintf(e.Stderr, "the newest backup of %d is %s\n", len(backups), path)
+		if history, err := backupHistory(path); err == nil { // an unreadable old file must not prevent the restore
+			warnIfShrunk(e.Stderr, history)
+		}
 	}
 
 	file, err := os.Open(path)
