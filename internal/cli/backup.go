@@ -130,11 +130,16 @@ func isDirectory(path string) bool {
 	return path != standardStream && err == nil && info.IsDir()
 }
 
+// damagedSuffix marks a scheduled backup that is missing damaged records, so that it does not count as complete after a restart.
+const damagedSuffix = ".damaged"
+
 // listDatedBackups returns the paths of the backups that saveBackupInDirectory has written, the oldest first.
-func listDatedBackups(dir string) (paths []string, err error) {
+func listDatedBackups(dir string) ([]string, error) { return listDatedFiles(dir, datedBackupName) }
+
+func listDatedFiles(dir, layout string) (paths []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
-		if _, notDated := time.Parse(datedBackupName, entry.Name()); notDated == nil {
+		if _, notDated := time.Parse(layout, entry.Name()); notDated == nil {
 			paths = append(paths, filepath.Join(dir, entry.Name()))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // storedBackup is a file in a directory of backups.
@@ -18,9 +19,14 @@ type storedBackup struct {
 // complete.
 func (b storedBackup) dwarfs(newer storedBackup) bool { return b.size > 2*newer.size }
 
-// backupHistory returns the backup at path, and then the others of its directory, the newest first.
+// backupHistory returns the backup at path, and then the others of its directory, the newest first. Damaged and complete backups have
+// separate histories, so that neither kind replaces the other.
 func backupHistory(path string) ([]storedBackup, error) {
-	paths, err := listDatedBackups(filepath.Dir(path))
+	layout := datedBackupName
+	if strings.HasSuffix(path, damagedSuffix) {
+		layout += damagedSuffix
+	}
+	paths, err := listDatedFiles(filepath.Dir(path), layout)
 	if err != nil {
 		return nil, err
 	}

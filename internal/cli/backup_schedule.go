@@ -110,16 +110,20 @@ func (s *BackupSchedule) takeBackup(ctx context.Context, began time.Time) error 
 	path := datedBackupPath(s.dir, began)
 	err := s.client.saveBackup(ctx, path)
 	giveToDirectoryOwner(path)
-	if errors.Is(err, errDamagedRecords) { // after a restart it must not count as complete
-		return errors.Join(err, os.Rename(path, path+".damaged"))
-	}
-	if err != nil {
+	switch {
+	case err == nil:
+		s.lastSuccess.Store(began.Unix())
+	case errors.Is(err, errDamagedRecords):
+		if notRenamed := os.Rename(path, path+damagedSuffix); notRenamed != nil {
+			return errors.Join(err, notRenamed)
+		}
+		path += damagedSuffix
+	default:
 		return err
 	}
 
-	s.lastSuccess.Store(began.Unix())
 	if err := s.client.rotateBackups(path, s.keep); err != nil { // no reason to take another backup
 		fmt.Fprintln(s.client.env.Stderr, "cannot delete old backups:", err)
 	}
-	return nil
+	return err
 }

@@ -3,7 +3,10 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +16,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/cli/cmdkit"
+	"gamed/internal/store/archive"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/port"
 )
@@ -87,4 +91,31 @@ func TestBackupSchedule_IgnoresFileFromTheFuture(t *testing.T) {
 	tm, _, stop := scheduleBackups(t, dir, runCluster(t, 1, t.TempDir(), "")[0].Addrs().Admin, "--every=1d")
 	defer stop()
 	testkit.Await(t, "a backup", func() bool { return strings.Contains(tm.out.String(), "written to") })
+}
+
+func TestBackupSchedule_RotatesDamagedBackupsApart(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if out, err := archive.NewWriter(w, archive.Header{}); err == nil {
+			_ = out.Finish(json.NewEncoder(out).Encode(archive.Note{Damaged: "player/ann"}))
+		}
+	}))
+	defer server.Close()
+
+	dir := t.TempDir()
+	dated := func(daysAgo int) string { return datedBackupPath(dir, time.Now().AddDate(0, 0, -daysAgo)) }
+	old := []string{dated(7), dated(6), dated(5), dated(4) + ".damaged", dated(3) + ".damaged", dated(2) + ".damaged"}
+	for _, file := range old {
+		testkit.Must(t, os.WriteFile(file, nil, 0o600))
+	}
+
+	tm, _, stop := scheduleBackups(t, dir, server.URL, "--every=1d", "--keep=2")
+	testkit.Await(t, "a damaged backup", func() bool { return strings.Contains(tm.err.String(), "damaged records") })
+	stop()
+	if damaged, _ := filepath.Glob(dir + "/*.damaged"); len(damaged) != 2 || damaged[0] != old[5] {
+		t.Errorf("damaged backups = %v, want the newest two", damaged)
+	}
+	if complete, _ := filepath.Glob(dir + "/*.gamed"); !slices.Equal(complete, old[:3]) {
+		t.Errorf("complete backups = %v, want %v", complete, old[:3])
+	}
 }
