@@ -147,3 +147,12 @@ func TestAlertmanager_AcceptsAllSettings(t *testing.T) {
 		output(t, "", nil, amtool, "check-config", alertmanagerSettings(t, env...))
 	}
 }
+
+func TestAlertmanager_FailsWithTheMistake(t *testing.T) {
+	t.Parallel()
+	said, err := exec.CommandContext(t.Context(), tier.RequireProgram(t, "amtool", alertmanagerProgram), "check-config",
+		alertmanagerSettings(t, "GAMED_ALERTS_TO=ops@example.com")).CombinedOutput()
+	if err == nil || !strings.Contains(string(said), "GAMED_SMTP must name a mail server") {
+		t.Errorf("amtool: %v, %s; want a failure with the reason", err, said)
+	}
+}

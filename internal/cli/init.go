@@ -99,9 +99,9 @@ Environment:
 			return err
 		}
 
-		alerting, err := alertmanagerSettings(e.Getenv)
+		alerting, err := alertmanagerSettings(e.Getenv, e.Stderr)
 		if err != nil {
-			return cmdkit.UsageError(err)
+			return err
 		}
 
 		dir := secretsDir{path: path, out: e.Stdout}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/mail"
 	"net/url"
@@ -30,16 +31,21 @@ receivers:
   - %s
 `
 
+// mistakeTemplate takes a message as an unknown key, so that Alertmanager logs it and exits. The heartbeat then stops too.
+const mistakeTemplate = "# gamed init writes this file anew each time. It is invalid on purpose.\n%q: true\n"
+
 // object is a part of Alertmanager's settings.
 type object = map[string]any
 
-// alertmanagerSettings returns the text of alertmanagerFile. Its errors do not quote the variables, because URLs contain passwords.
-func alertmanagerSettings(getenv func(string) string) ([]byte, error) {
+// alertmanagerSettings returns the text of alertmanagerFile. A wrong variable is logged and is no error, because the nodes wait for gamed
+// init. The messages do not quote the variables, because URLs contain passwords.
+func alertmanagerSettings(getenv func(string) string, log io.Writer) ([]byte, error) {
 	operator := object{"name": "operator"}
 	if to := getenv("GAMED_ALERTS_TO"); to != "" {
 		kind, settings, err := parseAlertReceiver(to, getenv("GAMED_SMTP"))
 		if err != nil {
-			return nil, err
+			fmt.Fprintf(log, "error: %v. Until you correct it, Alertmanager does not start, and nobody gets alerts\n", err)
+			return fmt.Appendf(nil, mistakeTemplate, err.Error()), nil
 		}
 		settings["send_resolved"] = true
 		operator[kind] = []object{settings}
@@ -48,12 +54,12 @@ func alertmanagerSettings(getenv func(string) string) ([]byte, error) {
 	// Without a dead man's switch, a daily message at least shows that alerts arrive.
 	heartbeat := object{"name": "heartbeat"}
 	watchdogReceiver, watchdogInterval := "operator", "24h"
-	if target := getenv("GAMED_HEARTBEAT_URL"); target != "" {
-		if parseWebURL(target) == nil {
-			return nil, errors.New("GAMED_HEARTBEAT_URL: want a URL that begins with https:// or http://")
-		}
+	if target := getenv("GAMED_HEARTBEAT_URL"); parseWebURL(target) != nil {
 		heartbeat["webhook_configs"] = []object{{"url": target, "send_resolved": false}}
 		watchdogReceiver, watchdogInterval = "heartbeat", "50s" // just below group_interval, so each minute has one
+	} else if target != "" { // the other alerts must still arrive
+		fmt.Fprintln(log, "error: GAMED_HEARTBEAT_URL: want a URL that begins with https:// or http://. Until you correct it, "+
+			"the dead man's switch gets no calls")
 	}
 
 	operatorText, operatorErr := json.Marshal(operator)

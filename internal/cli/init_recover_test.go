@@ -174,17 +174,37 @@ func TestInit_RecoversFromOlderArchive(t *testing.T) {
 	}
 }
 
-func TestInit_RejectsInvalidAlertSettings(t *testing.T) {
+// The nodes wait for init, so a wrong alert setting must not stop it.
+func TestInit_SurvivesInvalidAlertSettings(t *testing.T) {
 	for want, env := range map[string][]string{
-		"GAMED_ALERTS_TO":     {"GAMED_ALERTS_TO=hooks.example.com/s3cret"},
-		"GAMED_SMTP must":     {"GAMED_ALERTS_TO=ops@example.com"},
-		"percent-encoded":     {"GAMED_ALERTS_TO=ops@example.com", "GAMED_SMTP=smtp://ops:s3cret/@mail.example.com"},
-		"GAMED_HEARTBEAT_URL": {"GAMED_HEARTBEAT_URL=example.com/s3cret"},
+		"GAMED_ALERTS_TO": {"GAMED_ALERTS_TO=hooks.example.com/s3cret"},
+		"GAMED_SMTP must": {"GAMED_ALERTS_TO=ops@example.com"},
+		"percent-encoded": {"GAMED_ALERTS_TO=ops@example.com", "GAMED_SMTP=smtp://ops:s3cret/@mail.example.com"},
 	} {
-		tm := newTerminal(env...)
-		code := tm.run("init", t.TempDir())
-		if said := tm.err.String(); code != cmdkit.ExitUsage || !strings.Contains(said, want) || strings.Contains(said, "s3cret") {
-			t.Errorf("%v: exit code %d, %s; want a usage error with %q, and without the secret", env, code, said, want)
+		settings := initWithMistake(t, want, append(env, "GAMED_HEARTBEAT_URL=https://example.com/switch")...)
+		if !strings.Contains(settings, want) || strings.Contains(settings, "/switch") {
+			t.Errorf("%v: Alertmanager's settings = %s; want the reason, and no heartbeat", env, settings)
 		}
 	}
+
+	settings := initWithMistake(t, "GAMED_HEARTBEAT_URL", "GAMED_HEARTBEAT_URL=example.com/s3cret",
+		"GAMED_ALERTS_TO=https://example.com/person")
+	if !strings.Contains(settings, "/person") {
+		t.Errorf("Alertmanager's settings = %s; want the valid receiver", settings)
+	}
+}
+
+// initWithMistake expects gamed init to log a mistake without its secret, and to go on. It returns Alertmanager's settings.
+func initWithMistake(t *testing.T, want string, env ...string) string {
+	t.Helper()
+	dir, tm := t.TempDir(), newTerminal(env...)
+	code := tm.run("init", dir)
+	files := readTree(t, dir)
+	if code != cmdkit.ExitOK || files["node/gamed.yaml"] == "" {
+		t.Errorf("%v: exit code %d, want 0 and the nodes' settings", env, code)
+	}
+	if said := tm.err.String(); !strings.Contains(said, want) || strings.Contains(said+files[alertmanagerFile], "s3cret") {
+		t.Errorf("%v: standard error = %q, want %q, and the secret neither there nor in the settings", env, said, want)
+	}
+	return files[alertmanagerFile]
 }
