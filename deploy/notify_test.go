@@ -128,8 +128,9 @@ func TestAlerts_ReachAPerson(t *testing.T) {
 	hooks.await(t, "/switch", "Watchdog")
 	hooks.await(t, "/person", "ClusterDown", "Nobody can play")
 	mail.await(t, "To: ops@example.com", "From: gamed@example.com", "ClusterDown")
-	mail.await(t, "Watchdog") // there is no dead man's switch
-	if hooks.has("/person", "Watchdog") || hooks.has("/switch", "ClusterDown") {
+	mail.await(t, "Watchdog")
+	hooks.await(t, "/person", "Watchdog") // the switch cannot tell that the person's webhook was revoked
+	if hooks.has("/switch", "ClusterDown") {
 		t.Error("an alert has gone to the wrong receiver")
 	}
 }

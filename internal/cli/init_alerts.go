@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net"
 	"net/mail"
@@ -15,20 +16,22 @@ import (
 // alertmanagerFile is written by gamed init, because Alertmanager reads no environment variables.
 const alertmanagerFile = "monitoring/alertmanager.yml"
 
-// alertmanagerTemplate takes the receiver and the interval of the alert Watchdog, and the settings of both receivers as JSON.
+// alertmanagerTemplate takes the name of the operator's receiver, and the settings of both receivers as JSON. The heartbeat's interval is
+// just below group_interval, so each minute has one. The operator gets Watchdog too, because the switch cannot detect a revoked webhook.
 const alertmanagerTemplate = `# gamed init writes this file anew each time.
 route:
-  receiver: operator
+  receiver: %[1]s
   group_by: [alertname]
   group_wait: 10s
   group_interval: 1m
   repeat_interval: 4h
   routes:
-    - {matchers: ['alertname="Watchdog"'], receiver: %s, group_wait: 0s, repeat_interval: %s}
+    - {matchers: ['alertname="Watchdog"'], receiver: heartbeat, group_wait: 0s, repeat_interval: 50s, continue: true}
+    - {matchers: ['alertname="Watchdog"'], receiver: %[1]s, group_wait: 0s, repeat_interval: 24h}
     - {matchers: ['severity="ticket"'], repeat_interval: 24h}
 receivers:
-  - %s
-  - %s
+  - %[2]s
+  - %[3]s
 `
 
 // mistakeTemplate takes a message as an unknown key, so that Alertmanager logs it and exits. The heartbeat then stops too.
@@ -40,8 +43,11 @@ type object = map[string]any
 // alertmanagerSettings returns the text of alertmanagerFile. A wrong variable is logged and is no error, because the nodes wait for gamed
 // init. The messages do not quote the variables, because URLs contain passwords.
 func alertmanagerSettings(getenv func(string) string, log io.Writer) ([]byte, error) {
-	operator := object{"name": "operator"}
-	if to := getenv("GAMED_ALERTS_TO"); to != "" {
+	// Alertmanager remembers by name what a receiver has got. Under the old name, a new address would wait a day for Watchdog.
+	to := getenv("GAMED_ALERTS_TO")
+	name := fmt.Sprintf("operator-%08x", crc32.ChecksumIEEE([]byte(to)))
+	operator := object{"name": name}
+	if to != "" {
 		kind, settings, err := parseAlertReceiver(to, getenv("GAMED_SMTP"))
 		if err != nil {
 			fmt.Fprintf(log, "error: %v. Until you correct it, Alertmanager does not start, and nobody gets alerts\n", err)
@@ -51,12 +57,9 @@ func alertmanagerSettings(getenv func(string) string, log io.Writer) ([]byte, er
 		operator[kind] = []object{settings}
 	}
 
-	// Without a dead man's switch, a daily message at least shows that alerts arrive.
 	heartbeat := object{"name": "heartbeat"}
-	watchdogReceiver, watchdogInterval := "operator", "24h"
 	if target := getenv("GAMED_HEARTBEAT_URL"); parseWebURL(target) != nil {
 		heartbeat["webhook_configs"] = []object{{"url": target, "send_resolved": false}}
-		watchdogReceiver, watchdogInterval = "heartbeat", "50s" // just below group_interval, so each minute has one
 	} else if target != "" { // the other alerts must still arrive
 		fmt.Fprintln(log, "error: GAMED_HEARTBEAT_URL: want a URL that begins with https:// or http://. Until you correct it, "+
 			"the dead man's switch gets no calls")
@@ -64,8 +67,7 @@ func alertmanagerSettings(getenv func(string) string, log io.Writer) ([]byte, er
 
 	operatorText, operatorErr := json.Marshal(operator)
 	heartbeatText, heartbeatErr := json.Marshal(heartbeat)
-	return fmt.Appendf(nil, alertmanagerTemplate, watchdogReceiver, watchdogInterval, operatorText, heartbeatText),
-		errors.Join(operatorErr, heartbeatErr)
+	return fmt.Appendf(nil, alertmanagerTemplate, name, operatorText, heartbeatText), errors.Join(operatorErr, heartbeatErr)
 }
 
 // parseWebURL returns nil unless the text is an HTTP or HTTPS URL.

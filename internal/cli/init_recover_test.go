@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -207,4 +208,21 @@ func initWithMistake(t *testing.T, want string, env ...string) string {
 		t.Errorf("%v: standard error = %q, want %q, and the secret neither there nor in the settings", env, said, want)
 	}
 	return files[alertmanagerFile]
+}
+
+func TestInit_SendsWatchdogToPersonAndSwitch(t *testing.T) {
+	receiverOfWatchdog := func(to string) string {
+		dir := t.TempDir()
+		newTerminal("GAMED_ALERTS_TO="+to, "GAMED_HEARTBEAT_URL=https://example.com/switch").run("init", dir)
+		settings := readTree(t, dir)[alertmanagerFile]
+		routes := regexp.MustCompile(`Watchdog.*receiver: heartbeat.*continue: true.*\n.*Watchdog.*receiver: ([\w-]+).*24h`)
+		match := routes.FindStringSubmatch(settings)
+		if match == nil {
+			t.Fatalf("Alertmanager's settings = %s; want Watchdog to go to the switch, and daily to the person", settings)
+		}
+		return match[1]
+	}
+	if name := receiverOfWatchdog("https://example.com/a"); name == receiverOfWatchdog("https://example.com/b") {
+		t.Errorf("both receivers are named %s, so a new one would wait a day for its first message", name)
+	}
 }
