@@ -154,14 +154,24 @@ func (d secretsDir) recoverFrom(archiveFile string, stdin io.Reader) (err error)
 			return err
 		}
 	}
-	if archive != nil && !d.isKeyOfCA(archive["ca.key"]) {
-		return errors.New("nothing was changed: the archive has other keys than this cluster. To replace the keys, and invalidate all " +
-			"tokens that they have signed, use ./cluster.sh import-secrets --replace, or without Compose unpack it into an empty directory")
-	}
 
 	lost, err := d.findLost()
 	if err != nil {
 		return err
+	}
+
+	switch {
+	case archive == nil || d.isKeyOfCA(archive["ca.key"]):
+	case !d.isKeyOfRetiredCA(archive["ca.key"]):
+		return errors.New("nothing was changed: the archive has other keys than this cluster. To replace the keys, and invalidate all " +
+			"tokens that they have signed, use ./cluster.sh import-secrets --replace, or without Compose unpack it into an empty directory")
+	case len(lost) > 0: // going on would make yet another CA, although a newer archive may have the key
+		return errors.New("nothing was changed: the archive is of this cluster, but older than its current CA. Use a newer archive. " +
+			"If there is none, run ./cluster.sh recover-secrets, or without Compose use --recover")
+	default:
+		fmt.Fprintln(d.out, "the archive is not needed: it is of this cluster, but older than its current CA, and no key is missing. "+
+			"Replace it with a new archive")
+		archive = nil
 	}
 
 	for _, secret := range lost {
@@ -193,6 +203,15 @@ func (d secretsDir) isKeyOfCA(key []byte) bool {
 	return slices.ContainsFunc([]string{"node/ca.pem", "ca.pem"}, func(name string) bool {
 		certificate, _ := os.ReadFile(d.file(name)) // ParseCA rejects a missing one
 		_, err := auth.ParseCA(auth.Pair{Cert: certificate, Key: key})
+		return err == nil
+	})
+}
+
+// isKeyOfRetiredCA also looks behind the current CA in the nodes' copy, because retiredCAs is lost with the other originals.
+func (d secretsDir) isKeyOfRetiredCA(key []byte) bool {
+	trusted := append(readCertificates(d.file(retiredCAs)), readCertificates(d.file("node/ca.pem"))...)
+	return slices.ContainsFunc(trusted, func(ca *x509.Certificate) bool {
+		_, err := auth.ParseCA(auth.Pair{Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw}), Key: key})
 		return err == nil
 	})
 }

@@ -175,6 +175,26 @@ func TestInit_RecoversFromOlderArchive(t *testing.T) {
 	}
 }
 
+// The archive turns up after a recovery has made a new CA.
+func TestInit_RecognizesArchiveOfRetiredCA(t *testing.T) {
+	dir := t.TempDir()
+	ok(t, "init", dir)
+	archive := archiveSecrets(t, dir)
+	loseOriginals(t, dir)
+	ok(t, "init", dir, "--recover")
+
+	before := readTree(t, dir)
+	if said := ok(t, "init", dir, "--recover-from", archive); !strings.Contains(said, "not needed") {
+		t.Errorf("output = %q, want it to say that the archive is not needed", said)
+	}
+	if !maps.Equal(before, readTree(t, dir)) {
+		t.Error("the old archive has changed files")
+	}
+
+	loseOriginals(t, dir)
+	expectRefusal(t, dir, "a newer archive", "init", dir, "--recover-from", archive)
+}
+
 // The nodes wait for init, so a wrong alert setting must not stop it.
 func TestInit_SurvivesInvalidAlertSettings(t *testing.T) {
 	for want, env := range map[string][]string{
