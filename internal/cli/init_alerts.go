@@ -104,9 +104,16 @@ func parseAlertReceiver(to, smtp string) (kind string, settings object, _ error)
 			"smtp://USER:PASSWORD@HOST:587, with special characters of the password percent-encoded")
 	}
 
+	// In a query, + means a space. ParseAddress would ignore one at the start.
+	query, queryErr := url.ParseQuery(server.RawQuery)
+	from := cmp.Or(query.Get("from"), recipients[0].Address)
+	if _, err := mail.ParseAddress(from); err != nil || queryErr != nil || strings.HasPrefix(from, " ") {
+		return "", nil, errors.New("GAMED_SMTP: want one mail address after ?from=, with special characters percent-encoded: " +
+			"write + as %2B")
+	}
+
 	port := cmp.Or(server.Port(), "587")
-	settings = object{"to": to, "from": cmp.Or(server.Query().Get("from"), recipients[0].Address),
-		"smarthost": net.JoinHostPort(server.Hostname(), port), "require_tls": false}
+	settings = object{"to": to, "from": from, "smarthost": net.JoinHostPort(server.Hostname(), port), "require_tls": false}
 	if password, hasPassword := server.User.Password(); hasPassword {
 		settings["auth_username"] = server.User.Username()
 		settings["auth_password"] = password

@@ -246,3 +246,16 @@ func TestInit_SendsWatchdogToPersonAndSwitch(t *testing.T) {
 		t.Errorf("both receivers are named %s, so a new one would wait a day for its first message", name)
 	}
 }
+
+func TestInit_ChecksSenderOfAlerts(t *testing.T) {
+	const to, server = "GAMED_ALERTS_TO=ops@example.com", "GAMED_SMTP=smtp://ops:s3cret@mail.example.com?from="
+	for _, from := range []string{"ops+gamed@example.com", "+ops@example.com", "ops", "ops%zz@example.com"} {
+		initWithMistake(t, "%2B", to, server+from)
+	}
+
+	dir := t.TempDir()
+	newTerminal(to, server+"ops%2Bgamed@example.com").run("init", dir)
+	if settings := readTree(t, dir)[alertmanagerFile]; !strings.Contains(settings, `"from":"ops+gamed@example.com"`) {
+		t.Errorf("Alertmanager's settings = %s; want the sender with its plus sign", settings)
+	}
+}
