@@ -554,6 +554,7 @@ report_failed_init() {
 			docker logs --tail 1 "$id" >&2
 			fail "init fails, so the next \"up\" will fail too"
 			;;
+		running\ *) ! docker logs "$id" 2>&1 | grep '^error: GAMED_' >&2 || fail "a setting of the alerts is wrong: correct it in .env" ;;
 		exited\ *) ! is_init_a_service || fail "init is stopped, so a prune would delete the keys. Run: ${compose_command[*]} up --detach init" ;;
 		esac
 	done
