@@ -15,8 +15,10 @@ import (
 )
 
 // The commands at the top of docker-compose.islands.yml work: a player on each island wins half of the prize.
+//
+// It is not parallel. Docker starts a process for each health check, here five in two seconds, and beside four other stacks on two cores
+// they exceed the check's timeout.
 func TestComposeIslands(t *testing.T) {
-	t.Parallel()
 	s := newStack(t, ".", "COMPOSE_FILE=docker-compose.islands.yml")
 	hub := s.choosePort("GAMED_PORT_1")
 	islands := []string{s.choosePort("GAMED_PORT_2"), s.choosePort("GAMED_PORT_3")}
