@@ -28,7 +28,9 @@ func TestFormats(t *testing.T) {
 	recorder.SetScore(now, tally.Origin{}, "quiz:a", "round", part.Scored{Label: "Ann", Score: 7})
 	recorder.Commit(now, contributor{p})
 	recorder.Record(&sections, &p.contributions)
+	withAge := session{id: "session", conn: 5, openedAtMS: 7}
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
+		envelopetest.Bytes{Name: "session with the age of its socket", Encoded: withAge.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
 		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&accounts.State{Link: accounts.Alias, Peer: "guest-a", IsClaimed: true,
 			Erasure: accounts.Erased, ErasedAt: 1, ErasureID: 2, FormerAccount: "bob", Ban: accounts.Ban{Reason: "spam", Until: 3}})})

@@ -112,18 +112,16 @@ func (p *Entity) pathToGateway() resend.Path {
 // rest. If the history does not have the rest, the client has to resume, and learns from WELCOME that it missed something.
 func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Envelope) {
 	s := p.session
+	if s == nil || s.conn == 0 || !p.isFromSessionConn(e) {
+		p.closeStraySocket(w.Now(), e)
+		return
+	}
+	if s.openedAtMS == 0 { // 0.4.0 has written the session
+		s.openedAtMS = p.socketOpenedAtMS(w.Now(), e)
+		p.dirty |= dirtySession
+	}
+
 	switch {
-	case s == nil || s.conn == 0: // without a socket: the gateway's node was believed to be gone, and is back
-		p.sendSessionUnknown(e)
-		return
-	case !p.isFromSessionConn(e) && w.Now().Sub(s.socketOpenedAt) > e.Age:
-		p.sendSessionUnknown(e) // e's socket is the older one, so it was welcomed by a node that was cut off. The client may reconnect
-		return
-	case !p.isFromSessionConn(e): // the player has connected elsewhere meanwhile
-		f := wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection",
-			RetryMS: -1})
-		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
-		return
 	case s.resume != nil:
 		return
 	case s.goaway != nil:
@@ -147,6 +145,23 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 		p.confirmSocket(w, s.node, s.conn)
 	}
 }
+
+// closeStraySocket handles the Seen of a socket that is not the session's. A client whose socket was replaced must not reconnect, because
+// it would replace the one that the player is using. Any other may: a node that was cut off has welcomed it, or its gateway was believed to
+// be gone and is back.
+func (p *Entity) closeStraySocket(now time.Time, e *envelope.Envelope) {
+	switch s := p.session; {
+	case s == nil || s.conn == 0 && s.node == p.gatewayOf(e): // it may be the session's last socket
+		p.sendSessionUnknown(e)
+	case s.openedAtMS == 0 && s.offsetQuery.IsSet(): // the age of the session's socket is about to be known, and the gateway asks again
+	case p.socketOpenedAtMS(now, e) > s.openedAtMS:
+		p.sendSessionUnknown(e)
+	default:
+		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, wire.AppendGoaway(nil, replacedGoaway))
+	}
+}
+
+var replacedGoaway = wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection", RetryMS: -1}
 
 // confirmSocket replies to a gateway's check of the session's socket. It first lets the worker apply the tables that this node has
 // installed, because one of them may drop the socket.

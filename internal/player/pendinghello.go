@@ -76,7 +76,7 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 	var delay time.Duration
 	switch now := w.Now(); {
 	case now.Sub(s.helloAt) >= youngConnAge:
-	case socketOpenedAt(now, e).Before(s.socketOpenedAt):
+	case p.socketOpenedAtMS(now, e) < s.openedAtMS:
 		// This socket is older than the session's, so its HELLO may be a delayed packet. olderSocketCheckDelay covers two retransmissions.
 		delay = olderSocketCheckDelay
 	default:
@@ -87,9 +87,9 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 	return true
 }
 
-// socketOpenedAt returns when the socket of a HELLO was opened, or a little later.
-func socketOpenedAt(now time.Time, e *envelope.Envelope) time.Time {
-	return now.Add(-min(e.Age, youngConnAge))
+// socketOpenedAtMS returns when the socket of a Hello or Seen was opened, or a little later, in the unit of session.openedAtMS.
+func (p *Entity) socketOpenedAtMS(now time.Time, e *envelope.Envelope) int64 {
+	return p.deps.Clock.Of(now).Add(-e.Age).UnixMilli()
 }
 
 // checkSocket asks a gateway whether a socket will still be open after a time.

@@ -39,7 +39,7 @@ type session struct {
 	// how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
 	attempt          uint64
 	helloAt          time.Time // when the HELLO of conn came, as far as this node knows
-	socketOpenedAt   time.Time // when the socket of conn was opened
+	openedAtMS       int64     // when the last socket was opened, in Unix milliseconds of the cluster's clock; 0: unknown
 	expiresAt        time.Time
 	disconnectedAtMS int64 // when the last socket ended, in Unix milliseconds of the cluster's clock; 0: unknown
 	isDisplaced      bool  // an outage has taken its socket, and no resume has succeeded since
@@ -117,8 +117,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 
 	isResume := s != nil && (e.Session == s.id || e.Session == wire.LastSession) && s.isWithinScope(e)
 	if s != nil && s.conn != 0 && !isRepeat {
-		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil,
-			wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection", RetryMS: -1}))
+		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil, replacedGoaway))
 		s.conn = 0
 	}
 
@@ -151,7 +150,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		// Drop the pending requests for topic states: a state requested for the old socket would be too old for the new one.
 		s.openCalls = slices.DeleteFunc(s.openCalls, func(o openCall) bool { return o.stateTopic != "" })
 		s.helloAt = w.Now()
-		s.socketOpenedAt = socketOpenedAt(w.Now(), e)
+		s.openedAtMS = p.socketOpenedAtMS(w.Now(), e)
 		s.attempt = 0
 		if e.Session == s.id {
 			s.attempt = h.Attempt

@@ -189,7 +189,8 @@ func (s *session) appendEncoded(b []byte) []byte {
 
 	// Each of the remaining values is omitted if it and all later ones are zero.
 	isDisplaced := s.isDisplaced && s.conn == 0
-	needsClaims := s.identity.Claims != "" || isDisplaced
+	needsDisplaced := isDisplaced || s.openedAtMS != 0
+	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
 	needsIdentity := s.identity != (part.Identity{}) || needsSpectating
 	if s.startTerm != 0 || needsIdentity {
@@ -204,8 +205,11 @@ func (s *session) appendEncoded(b []byte) []byte {
 	if needsClaims {
 		b = wire.AppendStr(b, s.identity.Claims)
 	}
-	if isDisplaced {
-		b = wire.AppendBool(b, true)
+	if needsDisplaced {
+		b = wire.AppendBool(b, isDisplaced)
+	}
+	if s.openedAtMS != 0 {
+		b = wire.AppendInt(b, s.openedAtMS)
 	}
 	return b
 }
@@ -265,6 +269,7 @@ func parseSession(b []byte) (*session, bool) {
 	claims, _ := c.Text()
 	s.identity.Claims = string(claims)
 	s.isDisplaced, _ = c.Bool()
+	s.openedAtMS, _ = c.Int()
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
