@@ -163,6 +163,9 @@ func New(opt Options) *Core {
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
 	c.Gateway.Sender.Prober = c.Prober
 	c.Gateway.AfterWelcome = c.correctDegradedStatus
+	if opt.PlaysCutOff {
+		c.Gateway.HasMajority = c.hasMajority
+	}
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg,

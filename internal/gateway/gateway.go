@@ -55,6 +55,9 @@ type Gateway struct {
 	AfterWelcome func(c Conn, w wire.Welcome)
 	// Sender decides about resends. Set it before the first Hello.
 	Sender resend.Sender
+	// HasMajority reports whether this node is in touch with the cluster's majority. It is nil unless nodes serve while they are cut off. Set
+	// it before the first Hello.
+	HasMajority func(now time.Time) bool
 
 	router      *shard.Router
 	clock       *clock.Clock
@@ -89,6 +92,7 @@ type socket struct {
 	knownTo         uint64        // the term of the last owner that was sent a Hello or Seen of this socket
 	urgentReads     limit.Bucket
 	calls           openCalls
+	doubts          doubtfulCalls
 	route           route  // by which hello and calls were sent
 	refusals        []byte // to send before the next calls, see refuseCalls
 	own             playerPushStream
@@ -153,6 +157,7 @@ func (g *Gateway) Hello(c Conn, h wire.Hello) {
 		partition:  shard.PartitionOf(key),
 		hello:      &pendingHello{Envelope: e, receivedAt: now},
 		hasBacklog: true,
+		doubts:     doubtfulCalls{highestRef: h.Ref, upTo: h.Ref},
 	}
 
 	m := g.socketMapFor(sock.id)
@@ -279,7 +284,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		sock.mu.Lock()
 		defer sock.mu.Unlock()
 
-		frames := e.Payload
+		frames := g.withoutDoubtfulErrors(sock, e.Payload)
 		hasGap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
 			sock.conn.expectOwnPush(time.Now())

@@ -103,11 +103,12 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
+	g.trackDoubts(now, sock, read)
 	if g.updateRoute(sock) { // any other backlog waits for Sweep, or each tiny read could cause a copy of it
 		g.flush(sock)
 	}
 	earlier := len(sock.calls.open)
-	sock.calls.admitCalls(now, read, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
+	sock.calls.admitCalls(now, read, func(frame []byte) { g.refuseCalls(sock, frame, shard.ErrBusy) })
 	g.busy.add(sock)
 
 	if sock.calls.hasAgedRetry {
@@ -160,7 +161,7 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
 	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the rejections itself
-		sock.sendRefusalsToClient(sock.calls.closeAnsweredCalls(shard.RefuseFrames(nil, frames, err)))
+		g.sendRefusalsToClient(sock, sock.calls.closeAnsweredCalls(shard.RefuseFrames(nil, frames, err)))
 	} else {
 		sock.hasBacklog = true
 	}
@@ -187,6 +188,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 		g.sendCheck(sock, now)
 	}
 
+	g.trackDoubts(now, sock, nil)
 	g.flush(sock)
 	limit := timing.CallTimeout
 	if sock.hasBacklog && sock.calls.hasWaitedFor(now, timing.CallWithoutOwner) {
@@ -194,7 +196,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	}
 
 	sock.calls.expireOldCalls(now, limit, func(ref uint64) {
-		sock.sendRefusalsToClient(wire.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not respond", 500))
+		g.sendRefusalsToClient(sock, wire.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not respond", 500))
 	})
 	switch h := sock.hello; {
 	case h == nil:
@@ -210,13 +212,13 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 
 // refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may reuse their
 // refs. The entity gets the rejections together with the client's next calls. The caller holds the socket's mutex.
-func (sock *socket) refuseCalls(frames []byte, cause error) {
+func (g *Gateway) refuseCalls(sock *socket, frames []byte, cause error) {
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
-	sock.sendRefusalsToClient(shard.RefuseFrames(nil, frames, cause))
+	g.sendRefusalsToClient(sock, shard.RefuseFrames(nil, frames, cause))
 }
 
-func (sock *socket) sendRefusalsToClient(refusals []byte) {
-	sock.conn.Send(refusals)
+func (g *Gateway) sendRefusalsToClient(sock *socket, refusals []byte) {
+	sock.conn.Send(g.withoutDoubtfulErrors(sock, refusals))
 	sock.queueRefusalsForOwner(refusals)
 }
 

@@ -20,7 +20,7 @@ func (r *Record) withdrawRejections() {
 		switch e := &r.held[i].env; {
 		case !r.held[i].usesStore:
 		case e.Kind == envelope.Out:
-			e.Payload = withoutRejections(e.Payload)
+			e.Payload = ReplaceWithInDoubt(e.Payload, func(r wire.Reply) bool { return isRejection(r.Status) })
 		case e.Kind == envelope.Reply && e.Flags.Has(envelope.FlagNoted) && isRejection(e.Answer().Code):
 			e.Flags &^= envelope.FlagNoted
 			e.Event = string(InDoubt.Code)
@@ -29,15 +29,15 @@ func (r *Record) withdrawRejections() {
 	}
 }
 
-// withoutRejections returns a client's frames with InDoubt in place of each rejection. Anything that is not a frame stays as it is.
-func withoutRejections(frames []byte) (out []byte) {
+// ReplaceWithInDoubt returns a client's frames with InDoubt in place of the chosen replies. Anything that is not a frame stays as it is.
+func ReplaceWithInDoubt(frames []byte, isChosen func(wire.Reply) bool) (out []byte) {
 	for {
 		frame, rest := envelope.CutFrame(frames)
 		if frame == nil {
 			return append(out, frames...)
 		}
 
-		if reply, ok := wire.ParseReply(frame[wire.LengthSize:]); ok && isRejection(reply.Status) {
+		if reply, ok := wire.ParseReply(frame[wire.LengthSize:]); ok && isChosen(reply) {
 			out = wire.AppendReplyError(out, reply.Ref, InDoubt.Code, InDoubt.Text, envelope.RetryMS(InDoubt))
 		} else {
 			out = append(out, frame...)

@@ -33,12 +33,13 @@ type phone struct {
 	open     []*phoneCall
 	retries  int // number of reconnects and retried calls
 
-	sessions     uint64
-	missedOwnAt  int64         // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
-	lostFramesAt time.Duration // when a socket last closed with frames on their way to the phone
-	sockets      int
-	hasLeft      bool
-	ignoresInput bool
+	highestSentRef uint64
+	sessions       uint64
+	missedOwnAt    int64         // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
+	lostFramesAt   time.Duration // when a socket last closed with frames on their way to the phone
+	sockets        int
+	hasLeft        bool
+	ignoresInput   bool
 }
 
 type phoneCall struct {
@@ -150,6 +151,7 @@ func (p *phone) act() {
 	for _, c := range p.open {
 		if k.welcomed && c.due != 0 && c.due <= w.now() {
 			c.due = 0
+			p.highestSentRef = max(p.highestSentRef, c.ref)
 			p.send(c.frame)
 		}
 	}
@@ -168,6 +170,7 @@ func (p *phone) connect(n *node) {
 	p.sockets++
 	hello := wire.Hello{Session: p.session, Attempt: p.conn.id}
 	if p.session != "" {
+		hello.Ref = p.highestSentRef
 		for topic, offset := range sched.Range(p.offsets) {
 			hello.Seen = append(hello.Seen, wire.Seen{Topic: topic, Offset: offset})
 		}

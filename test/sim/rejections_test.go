@@ -49,3 +49,48 @@ func TestSimPartition_HidesUnconfirmedRejection(t *testing.T) {
 		})
 	}
 }
+
+// The majority executes a call whose reply is lost. The retry reaches a node that is cut off, and whose copy would reject it.
+func TestSimPartition_HidesRejectionOfRetry(t *testing.T) {
+	type arguments = map[string]any
+	for name, c := range map[string]struct {
+		topic, enablingEvent, event string
+		enabling, payload           arguments
+	}{
+		"player": {topic: "bank:", enablingEvent: "deposit", enabling: arguments{"amount": 1}, event: "withdraw", payload: arguments{"amount": 1}},
+		"room":   {topic: lobby, enablingEvent: "join", event: "say", payload: arguments{"text": "hello"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.buildCluster(3, 0, false, "files")
+				p := w.addPhone(w.nameOwnedBy("ann", w.slots[0]), c.topic, 0)
+				p.connect(w.slots[0])
+				w.run(5*time.Second, nil)
+				w.do("split 12|3")
+				w.run(12*time.Second, nil)
+				w.callAll(c.enablingEvent, c.enabling, p)
+
+				var got, gotFirstSent protocol.Code
+				p.ignoresInput = true
+				p.call(c.event, c.payload, func(code protocol.Code, _ part.Payload) { got = code })
+				w.run(time.Second, nil)
+				p.disconnect(0)
+				p.ignoresInput = false
+				p.connect(w.slots[2])
+				p.callTopic("chat:other", "say", c.payload, func(code protocol.Code, _ part.Payload) { gotFirstSent = code })
+				hasReply := func() bool { return got != "" }
+				if w.run(5*time.Second, hasReply) {
+					w.fail("the cut-off node returned %q for a call that was executed, want only unavailable", got)
+				}
+				if gotFirstSent.Class() == protocol.ClassRetry || gotFirstSent == "" {
+					w.fail("a call that only the cut-off node has seen returned %q, want a rejection", gotFirstSent)
+				}
+
+				w.do("mend")
+				if !w.run(time.Minute, hasReply) || got != protocol.CodeOK {
+					w.fail("after the network partition the call returned %q, want ok", got)
+				}
+			})
+		})
+	}
+}
