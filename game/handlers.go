@@ -138,8 +138,8 @@ func OnLeave[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return newHandler(handlerID{Kind: "game.OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f })
 }
 
-// OnConnection runs when a member's connection drops, and when the member reconnects. A crash may lose the event: use it only for what
-// others see.
+// OnConnection runs when a member's connection drops, and when the member reconnects. After a crash the event may be 15 s late,
+// and a short absence may go unnoticed.
 func OnConnection[S any](f func(s *S, c *RoomContext, isConnected bool)) Handler[S, *RoomContext] {
 	return newHandler(handlerID{Kind: "game.OnConnection"}, func(l *handlers[S, *RoomContext]) { l.onConnection = f })
 }

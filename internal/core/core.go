@@ -91,6 +91,7 @@ type Options struct {
 	Guests       entity.Guests
 	Memory       *budget.Budget              // nil: no memory budget
 	CountSockets func(census *budget.Census) // adds the sockets' buffers to a census; may be nil
+	SkipsAudit   func() bool                 // for tests of the fast paths, whose faults the audit would hide; may be nil
 }
 
 // Core runs the entities of one node. Any goroutine may call its methods, unless their comments say otherwise.
@@ -124,6 +125,7 @@ type Core struct {
 	backupHold      backupHold
 	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
 	resyncs         resyncQueue
+	audit           *connectionAudit
 	degradedChanged chan struct{} // capacity 1: degraded has changed
 	closed          atomic.Bool
 	degraded        atomic.Bool
@@ -157,6 +159,7 @@ func New(opt Options) *Core {
 	c.Router = shard.NewRouter(opt.Cluster.Self(), localNode{c}, localNode{c})
 	c.Prober = resend.NewProber(c.Router, opt.Cluster.Link)
 	c.lossProbes = newLossProbes(c)
+	c.audit = newConnectionAudit(c)
 	c.clockProbes.pass = c.passClockProbes
 	c.registerMetrics(reg)
 	c.registerPendingAges()
@@ -286,6 +289,7 @@ func (c *Core) Run(ctx context.Context) {
 	defer wg.Wait()
 
 	wg.Go(func() { c.resyncLoop(ctx) })
+	wg.Go(func() { c.audit.run(ctx) })
 	wg.Go(func() { c.sweepPendingWork(ctx) })
 	wg.Go(func() { c.opt.LocalHealth.Run(ctx, c.opt.Workers.HasLease) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
@@ -340,6 +344,12 @@ func (c *Core) ConnClosed(conn gateway.Conn) {
 // IsDegraded reports whether this node is degraded. It becomes degraded when the partition table is degraded or the store fails, and stays
 // so until all partitions are fully replicated again. A node that joins or is drained does not by itself make it degraded.
 func (c *Core) IsDegraded() bool { return c.degraded.Load() }
+
+// hasMajority reports whether this node is known to be on the majority's side of the network.
+func (c *Core) hasMajority(now time.Time) bool {
+	hasLease := c.opt.Workers.HasLease
+	return (hasLease == nil || hasLease(now)) && !c.isCutOff.Load()
+}
 
 // SentMessages returns the number of messages that entities and sockets have sent to other nodes.
 func (c *Core) SentMessages() uint64 { return c.sent.Load() }

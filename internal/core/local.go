@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/entity"
+	"gamed/internal/entity/audit"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -141,6 +142,10 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		l.Gateway.WatchBacklog(e.Conn)
 	case envelope.Memory, envelope.Census:
 		l.handleMemoryMessage(from, e)
+	case envelope.AuditReport:
+		envelope.Open(e, func(m *audit.Report) { l.audit.handleReport(from, m) })
+	case envelope.AuditCheck:
+		envelope.Open(e, func(m *audit.Check) { l.audit.handleCheck(from, m) })
 	case envelope.HealthPing:
 		envelope.Open(e, func(m *healthPing) { l.handleHealthPing(from, m) })
 	case envelope.HealthReply:

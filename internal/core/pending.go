@@ -37,6 +37,7 @@ func (c *Core) sweepPendingWork(ctx context.Context) {
 
 		report := c.reportPending
 		c.Partitions.ReportPending(c.opt.Clock.Of(time.Now()), report)
+		c.audit.reportPending(report)
 		c.Workers.EachUnlessStuck(func(w *shard.Worker) {
 			w.EachEntity(func(_ string, e shard.Entity) bool {
 				e.(pendingReporter).ReportPending(w.Now(), report)

@@ -115,7 +115,7 @@ func (c *Core) resyncLoop(ctx context.Context) {
 // resumeStreams tells the relays and the entities of a new link to a node.
 func (c *Core) resumeStreams(nodeName string) {
 	t := c.Router.Table()
-	c.Relays.Linked(func(topic string) bool {
+	c.Relays.RequestResends(func(topic string) bool {
 		owner, _ := t.OwnerOf(shard.PartitionOf(envelope.RoomKey(topic)))
 		return owner.Name == nodeName
 	})

@@ -69,6 +69,7 @@ const (
 	FlagAsk        Flags = 1 << 27 // NodeCall: a backend's request for an OnAsk
 	FlagDisplaced  Flags = 1 << 28 // Gone: a drain or an outage of the gateway has closed the socket
 	FlagChecked    Flags = 1 << 29 // Out: the socket belongs to its session, as of the table whose term is Ref
+	FlagAudit      Flags = 1 << 30 // Seen, AskSeen: only the socket is checked. A Seen may have the socket's audit.SocketHash in Ref
 )
 
 // Has reports whether any of these flags is set.

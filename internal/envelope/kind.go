@@ -119,6 +119,10 @@ const (
 	// Between a node and an entity that it owns: messages.go of this package.
 	NodeCall  Kind = 62
 	NodeReply Kind = 63
+
+	// Package audit.
+	AuditReport Kind = 64
+	AuditCheck  Kind = 65
 )
 
 // kindCount is one more than the highest kind.
@@ -154,7 +158,8 @@ var kinds = [...]struct {
 	AskReceipt: {"ask-receipt", false}, Receipt: {"receipt", true}, Repair: {"repair", false},
 	HealthPing: {"health-probe", false}, HealthReply: {"health-reply", false},
 	NodeCall: {"node-call", true}, NodeReply: {"node-reply", false},
-	LossProbe: {"loss-probe", false},
+	LossProbe:   {"loss-probe", false},
+	AuditReport: {"audit-report", false}, AuditCheck: {"audit-check", false},
 }
 
 func (k Kind) String() string {

@@ -21,6 +21,7 @@ import (
 	"gamed/internal/base/limit"
 	"gamed/internal/base/sched"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/entity/audit"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -76,7 +77,8 @@ type socket struct {
 	conn CorkedConn
 	id   uint64
 
-	isBacklogWatched atomic.Bool // the player's entity is notified until the client has caught up
+	isBacklogWatched atomic.Bool   // the player's entity is notified until the client has caught up
+	countedTopics    atomic.Uint64 // see CountTopic
 
 	mu              sync.Mutex // guards the fields below
 	key             string     // of the player; see redirect
@@ -96,6 +98,7 @@ type socket struct {
 	route           route  // by which hello and calls were sent
 	refusals        []byte // to send before the next calls, see refuseCalls
 	own             playerPushStream
+	sample          audit.Sample
 	topicsWithState []string // the topics whose state the client has received
 }
 
@@ -237,6 +240,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if e.Key != "" { // tell the owner that the socket is gone
 			_ = g.router.Route(new(envelope.NewGone(e.Key, e.Conn, 0))) // otherwise it asks again
 		}
+	case e.Flags.Has(envelope.FlagAudit): // the socket is open, as the owner believes
 	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {
 			ref := e.Ref // the caller reuses the envelope

@@ -311,9 +311,12 @@ func (p *Entity) handleMembershipQuery(w *shard.Worker, m *membership.AskMember)
 // gateway reports that it has closed.
 func (p *Entity) forceClientResume(now time.Time, topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
-		p.dismissSocket(now, &wire.Goaway{Code: protocol.CodeMoved, RetryMS: reconnectDelay.Milliseconds(),
-			Reason: "topic " + topic + " does not reach this connection: resume"})
+		p.dismissSocket(now, resumeGoaway("topic "+topic+" does not reach this connection: resume"))
 	}
+}
+
+func resumeGoaway(reason string) *wire.Goaway {
+	return &wire.Goaway{Code: protocol.CodeMoved, RetryMS: reconnectDelay.Milliseconds(), Reason: reason}
 }
 
 // dismissSocket sends GOAWAY to the session's socket. It is sent again whenever the gateway reports that the socket is still open.

@@ -127,6 +127,9 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	case s.goaway != nil:
 		p.dismissSocket(w.Now(), s.goaway)
 		return
+	case e.Flags.Has(envelope.FlagAudit): // pushes may be in flight, so the offset proves nothing
+		p.compareTopics(w.Now(), e.Ref)
+		return
 	}
 
 	p.DependOn(entity.OwnStream)

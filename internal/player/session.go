@@ -9,6 +9,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/base/timing"
 	"gamed/internal/entity"
+	"gamed/internal/entity/audit"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/stream"
@@ -57,6 +58,7 @@ type session struct {
 	startTerm        uint64         // if the partition's StartTerm differs from this, the session was set back
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
+	sample           audit.Sample   // of conn and topics; reset when either changes
 
 	goaway *wire.Goaway // sent to the socket, which has not closed yet
 }
@@ -163,6 +165,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	s.offsetQuery.Stop()
+	s.sample = audit.Sample{}
 	s.goaway = nil
 	p.endResume(s)
 	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}

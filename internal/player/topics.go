@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/audit"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -64,6 +65,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 	}
 
 	p.session.topics = append(p.session.topics, topic)
+	p.session.sample = audit.Sample{}
 	p.dirty |= dirtySession | dirtyState
 	p.local.Subscribers.Add(follower{p}, topic)
 	p.storeBinding(p.findPart(topic))
@@ -88,6 +90,7 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 	if i := slices.Index(p.session.topics, topic); i >= 0 {
 		p.setSpectator(topic, false)
 		p.session.topics = slices.Delete(p.session.topics, i, i+1)
+		p.session.sample = audit.Sample{}
 		p.dirty |= dirtySession | dirtyState
 		p.local.Subscribers.Remove(follower{p}, topic)
 		p.rememberLeftTopic(now, topic)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -228,24 +227,6 @@ func (r *Entity) notifyGameOfLeave(w *shard.Worker, m *member) {
 		r.members.removed = append(r.members.removed, m) // so that the game can ask for the group
 		r.game.Room.OnLeave(c, m.name)
 	})
-}
-
-// handleSocketClosed tells the game that a member's socket closed, unless the member has another one by now.
-func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped) {
-	m := r.findMember(closed.Player, closed.Session)
-	if m == nil || m.isAway {
-		return
-	}
-	if m.node != closed.Node || m.conn != closed.Conn && m.conn != 0 {
-		return
-	}
-
-	isNotified := !r.game.Caps.WatchesConnections ||
-		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.OnConnection(c, m.name, false) })
-	if r.members.byName[m.name] == m && isNotified {
-		m.isAway = true
-		r.putMemberSection(m)
-	}
 }
 
 // CloseRoom ends every membership at an operator's request.

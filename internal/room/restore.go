@@ -126,10 +126,12 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 // the stream again when they resume. Messages that were in flight to the old owners of partitions are resent.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	r.beginMessage()
+	hasLostSockets := false
 	for n := range r.socketsByGateway.Keys() {
 		if alive(n) {
 			continue
 		}
+		hasLostSockets = true
 		r.socketsByGateway.Delete(n)
 		r.receipts.forget(n)
 		for _, m := range sched.Range(r.members.byName) {
@@ -144,6 +146,9 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 
 	r.TableChanged(w)
 	r.applyTableToClock(w)
+	if hasLostSockets {
+		r.announceLostSockets(w)
+	}
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.rollCall.handleTable(w.Now(), alive)
 	r.standing.resend(w)

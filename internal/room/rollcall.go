@@ -26,14 +26,14 @@ import (
 type rollCall struct {
 	room       *Entity
 	socketless resend.Timer      // the next query about members without a socket whose gateway is alive
-	absent     retry.Timer       // the next query about members whose gateway is gone
-	audit      retry.Timer       // schedules the periodic roll call that also looks for closed sockets
+	absent     retry.Timer       // the next query about members who are away, or whose gateway is gone
+	periodic   retry.Timer       // the next periodic roll call
 	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
 
-// auditInterval is the time between two roll calls that also look for closed sockets (anti-entropy). Example: Ann's entity joins the room
-// during a network partition, and is set back when that heals. It does not know the room any more, so it would never leave.
-const auditInterval = 10 * time.Minute
+// rollCallInterval is the time between two roll calls that also look for closed sockets. Only gateways of 0.4.0 need them, because those do
+// not take part in the audit.
+const rollCallInterval = 10 * time.Minute
 
 // rollCallPageSize is the number of members in one message.
 var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
@@ -41,11 +41,12 @@ var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
 // send tells each of the chosen nodes which of its sockets belong to members, in pages sorted by name.
 func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) { rc.sendPages(includesNode, false) }
 
-func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit bool) {
+// sendPages returns to how many nodes it has sent pages.
+func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit bool) (nodes int) {
 	r := rc.room
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range r.members.order {
-		if m != nil && m.isAttached && includesNode(m.node) {
+		if m.hasSocket() && includesNode(m.node) {
 			byNode[m.node] = append(byNode[m.node], m)
 		}
 	}
@@ -67,6 +68,7 @@ func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit b
 			r.Outbox.ToNode(n, r.relayMessageBuilderAfterFlush().RollCall(n, &roll))
 		}
 	}
+	return len(byNode)
 }
 
 // sendEmpty tells a node that none of its sockets belongs to a member.
@@ -105,7 +107,7 @@ func (rc *rollCall) handleAttachRequest(w *shard.Worker, request *stream.AskAtta
 	if m := r.members.byName[request.Member]; m == nil || m.conn != request.Conn || m.node != request.Node {
 		r.sendDetach(request.Node, request.Member, request.Conn)
 	} else if request.IsClosed {
-		rc.query(m)
+		r.markAway(w, m)
 	} else {
 		r.ensureRelayRetries().add(relayRetry{name: m.name, conn: m.conn, fromOffset: m.attachOffset})
 		r.resendFailedRelayMessages(w)
@@ -151,8 +153,8 @@ func (rc *rollCall) retry(now time.Time) {
 	if rc.socketless.IsDue(now, rc.path()) {
 		rc.querySocketless(now, rc.room.deps.Replica.Router.Table().Has)
 	}
-	if rc.audit.IsDue(now) {
-		rc.audit.Stop()
+	if rc.periodic.IsDue(now) {
+		rc.periodic.Stop()
 		rc.sendPages(func(envelope.NodeID) bool { return true }, true)
 	}
 	if rc.absent.IsDue(now) {
@@ -163,10 +165,10 @@ func (rc *rollCall) retry(now time.Time) {
 func (rc *rollCall) schedule(now time.Time, w retry.Waker) {
 	rc.socketless.Schedule(w)
 	rc.absent.Schedule(w)
-	if !rc.audit.IsSet() && rc.room.socketsByGateway.Len() > 0 && rc.room.deps.SessionTTL > 0 {
-		rc.audit.Set(now.Add(auditInterval))
+	if !rc.periodic.IsSet() && rc.room.socketsByGateway.Len() > 0 && rc.room.deps.SessionTTL > 0 {
+		rc.periodic.Set(now.Add(rollCallInterval))
 	}
-	rc.audit.Schedule(w)
+	rc.periodic.Schedule(w)
 }
 
 // querySocketless queries the members without a socket whose gateway is alive. Example: the gateway was unreachable for a while, so the
@@ -175,11 +177,11 @@ func (rc *rollCall) querySocketless(now time.Time, isAlive func(envelope.NodeID)
 	hasQueried := false
 	for _, m := range rc.room.members.order {
 		switch {
-		case m == nil || m.conn != 0:
-		case isAlive(m.node):
+		case m == nil || m.hasSocket():
+		case m.conn == 0 && isAlive(m.node):
 			rc.query(m)
 			hasQueried = true
-		case !rc.absent.IsSet():
+		default:
 			rc.awaitAbsent(now)
 		}
 	}
@@ -204,9 +206,9 @@ func (rc *rollCall) handleSocketOn(gateway envelope.NodeID, m *member) {
 	}
 }
 
-// awaitAbsent gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
+// awaitAbsent gives the members without a socket the time to resume, or to leave when their sessions end.
 func (rc *rollCall) awaitAbsent(now time.Time) {
-	if ttl := rc.room.deps.SessionTTL; ttl > 0 {
+	if ttl := rc.room.deps.SessionTTL; ttl > 0 && !rc.absent.IsSet() {
 		rc.absent.Set(now.Add(ttl + ttl/4))
 	}
 }
@@ -217,7 +219,7 @@ func (rc *rollCall) awaitAbsent(now time.Time) {
 func (rc *rollCall) queryAbsent(now time.Time) {
 	rc.absent.Stop()
 	for _, m := range rc.room.members.order {
-		if m != nil && m.conn == 0 {
+		if m != nil && !m.hasSocket() {
 			rc.query(m)
 			rc.awaitAbsent(now)
 		}

@@ -29,7 +29,7 @@ type member struct {
 	index           int    // in roster.order
 	seq             uint64 // counts up; the order in which members joined
 	isAttached      bool   // the relay of node gives it the stream
-	isAway          bool   // the game was told that the member's socket closed
+	isAway          bool   // the member has no open socket, and a game that watches connections was told so
 	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
 	size            int  // bytes of the member's state

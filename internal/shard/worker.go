@@ -29,6 +29,7 @@ type Worker struct {
 	batch         []mailboxItem // the current batch
 	begun         int           // how many of its items were begun
 	slots         map[string]*entitySlot
+	byPartition   partitionIndex
 	wakes         wakeHeap
 	now           time.Time
 	running       *entitySlot  // the entity that is running; nil: none
@@ -62,6 +63,8 @@ type entitySlot struct {
 	isRemoved  bool
 
 	isAtRest bool // OnTableChanged returned true, and the entity has not run since
+
+	previous, next *entitySlot // see partitionIndex
 }
 
 // String returns the worker's name for operators.
@@ -299,6 +302,7 @@ func (w *Worker) createEntity(key string) *entitySlot {
 		return nil
 	}
 	w.slots[key] = s
+	w.byPartition.add(s)
 	w.mostEntities = max(w.mostEntities, len(w.slots))
 	w.entityCount.Store(int64(len(w.slots)))
 	return s
@@ -347,6 +351,7 @@ func (w *Worker) removeEntity(s *entitySlot) {
 		s.isRemoved = true
 		w.wakes.remove(s)
 		delete(w.slots, s.key)
+		w.byPartition.remove(s)
 		w.entityCount.Store(int64(len(w.slots)))
 	}
 }

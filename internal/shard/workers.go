@@ -195,7 +195,8 @@ func NewWorkers(opt Options) *Workers {
 var workerIDs atomic.Uint64
 
 func (ws *Workers) newWorker(mailbox *actor.Mailbox[mailboxItem]) *Worker {
-	w := &Worker{pool: ws, id: workerIDs.Add(1), mailbox: mailbox, slots: map[string]*entitySlot{}, loads: map[string]*[]mailboxItem{}}
+	w := &Worker{pool: ws, id: workerIDs.Add(1), mailbox: mailbox, slots: map[string]*entitySlot{}, byPartition: partitionIndex{},
+		loads: map[string]*[]mailboxItem{}}
 	w.cursor.markIdle()
 	if ws.opt.Local != nil {
 		w.Local = ws.opt.Local()

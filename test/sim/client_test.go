@@ -97,6 +97,7 @@ type conn struct {
 	welcomed      bool
 	writes        int
 	closed        atomic.Bool
+	goaway        protocol.Code // that has closed it
 }
 
 func (w *world) newConn(player string, n *node) *conn {
@@ -124,6 +125,7 @@ func (k *conn) Welcome(b []byte)                 { k.write(&k.welcome, b) }
 
 func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
 	if !k.closed.Swap(true) {
+		k.goaway = code
 		k.w.logFor(k.player, "socket %d gets GOAWAY %s: %s", k.id, code, reason)
 	}
 }

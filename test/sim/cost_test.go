@@ -86,6 +86,7 @@ func TestSimCost_IdleNode(t *testing.T) {
 	for _, kind := range []string{"files", "database", "memory"} {
 		t.Run(kind, func(t *testing.T) {
 			seeds(t, 1, 20, func(w *world) {
+				w.hasAudit = true
 				w.buildCluster(nodes, 0, true, kind)
 				for i := range 10 {
 					w.callAll("deposit", map[string]int{"amount": 1}, w.addPhone(playerName(0, i), "bank:", 0))

@@ -126,8 +126,8 @@ func (k *conn) isKnownToOwner() (isKnown bool) {
 	return isKnown
 }
 
-// addListeners opens sockets that never send or time out, for each pair of gateway and owner. A call would reveal a lost session.
-func (w *world) addListeners() {
+// addSilentSockets opens sockets that never send or time out, for each pair of gateway and owner. A call would reveal a lost session.
+func (w *world) addSilentSockets() {
 	for _, gateway := range w.slots {
 		for _, owner := range w.slots {
 			k := w.newConn(w.nameOwnedBy(fmt.Sprint("listener", gateway.slot, owner.slot), owner), gateway)

@@ -22,7 +22,7 @@ var (
 func sizeInLane(encoded []byte) int { return min(len(encoded), laneBytes.Value()/8) }
 
 // periodicKinds are what nodes send at a fixed rate.
-var periodicKinds = []envelope.Kind{envelope.HealthPing, envelope.HealthReply, envelope.Census}
+var periodicKinds = []envelope.Kind{envelope.HealthPing, envelope.HealthReply, envelope.Census, envelope.AuditReport}
 
 // isOverhead reports whether a cluster sends such envelopes whatever the number of its players. A simulated player stands for thousands,
 // but partitions and seconds are as many as ever. So these envelopes take no space in a shrunk lane, and no time.

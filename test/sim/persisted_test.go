@@ -34,9 +34,6 @@ func (w *world) checkPersisted() {
 				for name, s := range w.storesOf(key) {
 					for _, section := range differingSections(committed, s.Peek(key), table) {
 						unsaved = append(unsaved, fmt.Sprintf("persistence: section %q of %s differs between %s and %s", section, key, n.id.Name, name))
-						if !w.reached[section+key] {
-							w.reached[section+key] = true
-						}
 					}
 				}
 			}
@@ -129,7 +126,8 @@ func (c storedClock) hasLost(gateway envelope.NodeID, socket uint64) bool {
 }
 
 // withoutLostSocket returns a member's record as the room's next owner understands it. A room does not rewrite its members when a gateway
-// leaves the table. So the next owner must be able to tell that the socket is lost: by the table, or by the record of the play clock.
+// leaves the table. So the next owner must be able to tell that the socket is lost: by the table, by the record of the play clock, or
+// because the member is away.
 func withoutLostSocket(room state.Sections, name string, table *shard.Table) []byte {
 	record := room[name]
 	c := wire.NewCursor(record)
@@ -137,6 +135,12 @@ func withoutLostSocket(room state.Sections, name string, table *shard.Table) []b
 	index, _ := c.Uint()
 	head := record[:len(record)-len(c.Rest())]
 	socket, _ := c.Uint()
+	tail := c.Rest()
+	for range 4 { // two offsets, the member's number and the ref of its join
+		c.Uint()
+	}
+	flags, _ := c.Uint()
+	isAway := flags&1 != 0
 
 	var gateway envelope.NodeID
 	gateways := wire.NewCursor(room[state.GatewaysSection])
@@ -146,8 +150,8 @@ func withoutLostSocket(room state.Sections, name string, table *shard.Table) []b
 		gateway.Boot, _ = gateways.Uint()
 	}
 
-	if table.Has(gateway) && !parseClock(room[state.ClockSection]).hasLost(gateway, socket) {
+	if !isAway && table.Has(gateway) && !parseClock(room[state.ClockSection]).hasLost(gateway, socket) {
 		return record
 	}
-	return slices.Concat(head, wire.AppendUint(nil, 0), c.Rest())
+	return slices.Concat(head, wire.AppendUint(nil, 0), tail)
 }

@@ -24,6 +24,8 @@ type phone struct {
 	latency time.Duration // one way
 	onPush  func(wire.Push)
 
+	onWelcome func(wire.Welcome) // may be nil
+
 	conn     *conn
 	retryAt  time.Duration // when it reconnects
 	up, down []frame       // in flight on conn
@@ -204,6 +206,9 @@ func (p *phone) receive() {
 func (p *phone) handleWelcome(frame []byte) {
 	welcome, _ := wire.ParseWelcome(frame[wire.LengthSize:])
 	p.w.logFor(p.name, "is welcomed: resumed %v, missed %v", welcome.Resumed, welcome.Missed)
+	if p.onWelcome != nil {
+		p.onWelcome(welcome)
+	}
 	if welcome.Session != p.session {
 		p.session = welcome.Session
 		p.sessions++

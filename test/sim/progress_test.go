@@ -81,7 +81,7 @@ func (f lastingFault) play(w *world) {
 	victim := pick(w.rnd, w.slots...)
 	others := w.nodesExcept(victim)
 	numbers := strings.NewReplacer("V", victim.id.Name[1:], "A", others[0].id.Name[1:], "B", others[1].id.Name[1:])
-	w.addListeners()
+	w.addSilentSockets()
 	w.run(3*time.Second, nil)
 	if f.before != "" {
 		w.do(numbers.Replace(f.before))

@@ -168,7 +168,7 @@ func TestSimTimer_UndoneIsReported(t *testing.T) {
 func TestSimSocketCheck_ReachesOwnerThatGatewayDoesNotKnow(t *testing.T) {
 	seeds(t, 4, 20, func(w *world) {
 		w.buildCluster(5, 1, false, "memory")
-		w.addListeners()
+		w.addSilentSockets()
 		w.run(2*time.Second, nil)
 		w.do("pause 1 6500ms")
 		w.run(1200*time.Millisecond, nil)
@@ -184,7 +184,7 @@ func TestSimSocketCheck_ReachesOwnerThatGatewayDoesNotKnow(t *testing.T) {
 func TestSimCopy_DiscardsWhatItChangedWhileCutOff(t *testing.T) {
 	seeds(t, 3, 20, func(w *world) {
 		w.buildCluster(3, 2, false, "database")
-		w.addListeners()
+		w.addSilentSockets()
 		w.run(3*time.Second, nil)
 		w.do("pause 2 5500ms")
 		w.do("pause 3 5500ms")

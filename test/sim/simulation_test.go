@@ -208,6 +208,7 @@ func (w *world) judge() {
 		if wrong == "" || w.failed {
 			w.checkSockets()
 			w.checkPersisted()
+			w.checkConnections()
 			return
 		}
 	}
@@ -407,7 +408,9 @@ func (w *world) hurt(faults int) {
 	w.slow = step << r.IntN(4)
 	w.build(nodes, min(1+r.IntN(4)/3, nodes-1), r.IntN(3) > 0, kinds[r.IntN(len(kinds))])
 	w.mayMakeNodeOld()
-	w.addListeners()
+	w.hasAudit = w.versions.IntN(2) == 0
+	w.addSilentSockets()
+	w.addListeningMembers()
 	w.makeFaults(menu, faults)
 }
 

@@ -117,6 +117,7 @@ func (w *world) playSwarm() {
 	w.idleTimeout = pick(r, time.Second, 10*time.Minute)
 	w.buildCluster(pick(r, 1, 2, 3, 3, 3, 4), r.IntN(2), r.IntN(6) > 0, pick(r, append(kinds, "files")...))
 	w.mayMakeNodeOld()
+	w.hasAudit = w.versions.IntN(2) == 0
 	w.run(2*time.Second, nil)
 	idleRate := w.messagesPerSecond()
 

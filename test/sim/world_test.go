@@ -72,6 +72,7 @@ type world struct {
 	tables      int    // number of tables installed so far, on all nodes
 	workAnswers []workAnswer
 	quiet       bool // clients start no new calls
+	hasAudit    bool // the audit of connections runs. It would hide faults of the fast paths, so most runs have it only at their end
 
 	games       []game.Game // in addition to those of every node
 	idleTimeout time.Duration
@@ -240,7 +241,7 @@ func (w *world) start(slot int) {
 	}
 
 	all := map[string]*part.Game{}
-	for _, g := range catalog.Of(append(slices.Concat(games.All(), w.games), w.shop(), workGame, auctionGame, estateGame)...) {
+	for _, g := range catalog.Of(append(slices.Concat(games.All(), w.games), w.shop(), workGame, auctionGame, estateGame, denGame)...) {
 		all[g.Name] = &g
 	}
 
@@ -256,6 +257,7 @@ func (w *world) start(slot int) {
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
 		SessionTTL: w.sessionTTL, Heartbeat: time.Minute, Memory: n.memory, Name: cfg.Name, PlaysCutOff: cfg.ServesWhenCutOff,
+		SkipsAudit: func() bool { return !w.hasAudit },
 		AfterInput: func(done func()) { n.afterInput = append(n.afterInput, done) },
 		Log:        slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: w.idleTimeout,

@@ -33,10 +33,11 @@ const (
 	Timer         Kind = "timer"
 	UnsavedChange Kind = "unsaved_change"
 	PartitionMove Kind = "partition_move"
+	Audit         Kind = "audit"
 )
 
 // Kinds lists all kinds.
-var Kinds = []Kind{HeldMessage, Call, Delivery, Push, Timer, UnsavedChange, PartitionMove}
+var Kinds = []Kind{HeldMessage, Call, Delivery, Push, Timer, UnsavedChange, PartitionMove, Audit}
 
 // Reason says what work is known to wait for. Such a wait is no fault of the cluster, and a client may be able to cause it.
 type Reason string

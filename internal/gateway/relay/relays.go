@@ -9,6 +9,7 @@ package relay
 
 import (
 	"cmp"
+	"iter"
 	"math"
 	"runtime"
 	"strings"
@@ -65,12 +66,12 @@ type Relays struct {
 
 type relayItem struct {
 	env          envelope.Envelope
-	closedConn   uint64                  // not 0: the connection that ended
-	wasSentAway  bool                    // with closedConn, see stoppage.EndedSocket
-	probe        *pendingClockProbe      // not nil: a probe to reply to
-	reached      func()                  // not nil: see AfterQueued
-	releasedConn uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
-	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
+	closedConn   uint64                          // not 0: the connection that ended
+	wasSentAway  bool                            // with closedConn, see stoppage.EndedSocket
+	probe        *pendingClockProbe              // not nil: a probe to reply to
+	reached      func()                          // not nil: see AfterQueued
+	releasedConn uint64                          // not 0: the connection for which the stream of env.Topic continues after env.Offset
+	visit        func(*relayWorker, *topicRelay) // not nil: it is called for each topic
 }
 
 var maxQueuedPushes = knob.New("relay: queued pushes of one topic", 1024, 4) // the pushes that repair one member must fit
@@ -158,10 +159,24 @@ func (rs *Relays) sendToRoom(topic string, m envelope.Message) {
 // PushCount returns the number of pushes that were given to sockets.
 func (rs *Relays) PushCount() uint64 { return rs.pushes.Load() }
 
-// Linked asks the rooms of the chosen topics for pushes that may have been lost with a broken link.
-func (rs *Relays) Linked(matches func(topic string) bool) {
+// RequestResends asks the rooms of the chosen topics for pushes that may have been lost. A room without members on this node says so.
+func (rs *Relays) RequestResends(matches func(topic string) bool) {
+	rs.visitTopics(func(r *relayWorker, rl *topicRelay) {
+		if matches(rl.topic) {
+			rl.resendRequest.Stop()
+			r.requestResendFromRoom(rl)
+		}
+	})
+}
+
+// EachTopic calls f for each topic and the connections that get it, on the relays' goroutines. It does not wait; see AfterQueued.
+func (rs *Relays) EachTopic(f func(topic string, conns iter.Seq[uint64])) {
+	rs.visitTopics(func(_ *relayWorker, rl *topicRelay) { f(rl.topic, rl.conns) })
+}
+
+func (rs *Relays) visitTopics(visit func(*relayWorker, *topicRelay)) {
 	for _, b := range rs.mailboxes {
-		_ = b.PutAlways(relayItem{resendFilter: matches}) // if the mailbox is closed, nobody listens any more
+		_ = b.PutAlways(relayItem{visit: visit}) // if the mailbox is closed, nobody listens any more
 	}
 }
 

@@ -105,11 +105,11 @@ func TestRelay_RequestsAfterReconnect(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := batch.attach("ann", 1, 4)
 		batch.push(5)
-		batch.relays.Linked(func(of string) bool { return of != topic })
+		batch.relays.RequestResends(func(of string) bool { return of != topic })
 		if got := batch.questions(); len(got) > 0 {
 			t.Fatalf("Resend offsets after an unrelated reconnect = %v, want none", got)
 		}
-		batch.relays.Linked(func(of string) bool { return of == topic })
+		batch.relays.RequestResends(func(of string) bool { return of == topic })
 		if got := batch.questions(); !slices.Equal(got, []uint64{5}) {
 			t.Fatalf("Resend offsets = %v, want [5]", got)
 		}

@@ -52,6 +52,14 @@ type topicRelay struct {
 
 func (rl *topicRelay) String() string { return rl.topic }
 
+func (rl *topicRelay) conns(yield func(uint64) bool) {
+	for _, sub := range rl.order {
+		if !yield(sub.conn) {
+			return
+		}
+	}
+}
+
 type subscriber struct {
 	name            string
 	index           int // in topicRelay.order
@@ -146,12 +154,9 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		r.answerClockProbe(it.probe)
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
-	case it.resendFilter != nil:
-		for topic, rl := range sched.Range(r.topics) {
-			if it.resendFilter(topic) {
-				rl.resendRequest.Stop()
-				r.requestResendFromRoom(rl)
-			}
+	case it.visit != nil:
+		for rl := range sched.Values(r.topics) {
+			it.visit(r, rl)
 		}
 	case it.env.Kind == envelope.Out:
 		if rl := r.topics[it.env.Topic]; rl != nil {

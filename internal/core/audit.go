@@ -1,0 +1,205 @@
+package core
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/base/logging/metric"
+	"gamed/internal/base/pending"
+	"gamed/internal/base/sched"
+	"gamed/internal/base/wait"
+	"gamed/internal/entity/audit"
+	"gamed/internal/envelope"
+	"gamed/internal/player"
+	"gamed/internal/room"
+	"gamed/internal/shard"
+)
+
+// connectionAudit drives package audit, for this node as an owner and as a gateway. It is safe for concurrent use.
+type connectionAudit struct {
+	core         *Core
+	repairs      *prometheus.CounterVec
+	arrived      chan struct{} // capacity 1: there is a new report
+	isCollecting atomic.Bool   // the workers are adding up an earlier round
+
+	mu      sync.Mutex // guards what follows
+	auditor audit.Auditor
+	reports map[shard.NodeID]*audit.Report // the last one of each node, until it is compared
+}
+
+func newConnectionAudit(c *Core) *connectionAudit {
+	repairs := metric.Of(c.opt.Registerer, "node").Counters("connection_repairs_total",
+		"Partitions whose players or rooms disagreed with this node's sockets in two audits, and were repaired. Rooms also learn of closed "+
+			"sockets in this way.", "view")
+	repairs.WithLabelValues(audit.Players.String())
+	repairs.WithLabelValues(audit.Rooms.String())
+	return &connectionAudit{core: c, repairs: repairs, arrived: make(chan struct{}, 1), reports: map[shard.NodeID]*audit.Report{}}
+}
+
+func (a *connectionAudit) isOn() bool {
+	isSkipped := a.core.opt.SkipsAudit
+	return a.core.hasMajority(time.Now()) && (isSkipped == nil || !isSkipped())
+}
+
+func (a *connectionAudit) clusterTime() time.Time { return a.core.opt.Clock.Of(time.Now()) }
+
+func (a *connectionAudit) untilNextRound() time.Duration {
+	return audit.Interval - time.Duration(a.clusterTime().UnixNano())%audit.Interval
+}
+
+// run audits until ctx is done.
+func (a *connectionAudit) run(ctx context.Context) {
+	timer := time.NewTimer(a.untilNextRound())
+	defer timer.Stop()
+
+	var round uint64
+	for {
+		switch sched.Await(ctx.Done(), a.arrived, timer.C) {
+		case sched.Received:
+		case sched.TimedOut:
+			if next := audit.RoundAt(a.clusterTime()); next != round {
+				round = next
+				a.beginRound(ctx, round)
+			}
+			timer.Reset(a.untilNextRound())
+		default:
+			return
+		}
+		a.compareReports(round)
+	}
+}
+
+func (a *connectionAudit) beginRound(ctx context.Context, round uint64) {
+	c := a.core
+	table := c.Router.Table()
+	if !a.isOn() {
+		return
+	}
+	if !a.isCollecting.Swap(true) {
+		a.collect(round, table)
+	}
+
+	own := new(audit.Sums)
+	done := make(chan struct{})
+	c.Relays.EachTopic(func(topic string, conns iter.Seq[uint64]) {
+		hash, sum := audit.TopicHash(topic), uint64(0)
+		for conn := range conns {
+			sum += audit.SocketHash(conn, hash)
+			c.Gateway.CountTopic(conn, hash)
+		}
+		own.Add(audit.Rooms, shard.PartitionOf(envelope.RoomKey(topic)), sum)
+	})
+	c.Relays.AfterQueued(func() { close(done) })
+	if sched.Await(ctx.Done(), done, nil) != sched.Received {
+		return
+	}
+	c.Gateway.SumSockets(own)
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.auditor.Begin(round, table, own)
+}
+
+// collect sends each gateway the sums of this node's players and rooms. It does not wait for the workers.
+func (a *connectionAudit) collect(round uint64, table *shard.Table) {
+	c := a.core
+	partitions := table.OwnedBy(c.Router.Self())
+	c.mu.Lock()
+	for partition := range sched.Keys(c.building) {
+		partitions.Remove(partition)
+	}
+	c.mu.Unlock()
+
+	collector := audit.NewCollector(round, table, partitions)
+	c.Workers.Walk(partitions, func(_ *shard.Worker, at shard.Visit) (items int) {
+		switch e := at.Entity.(type) {
+		case *player.Entity:
+			if gateway, hash := e.AuditSocket(); hash != 0 {
+				collector.Add(gateway, audit.Players, at.Partition, hash)
+			}
+		case *room.Entity:
+			topic := audit.TopicHash(envelope.TopicOf(at.Key))
+			return e.EachSocket(at.From, shard.WalkSlice, func(gateway envelope.NodeID, conn uint64) {
+				collector.Add(gateway, audit.Rooms, at.Partition, audit.SocketHash(conn, topic))
+			})
+		}
+		return 0
+	}, func() {
+		for gateway, report := range collector.Reports {
+			_ = c.Router.ToNode(gateway, envelope.Pack("", report)) // the next round is the retry
+		}
+		a.isCollecting.Store(false)
+	})
+}
+
+func (a *connectionAudit) handleReport(from shard.NodeID, report *audit.Report) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.reports[from] = report
+	wait.TrySignal(a.arrived)
+}
+
+// compareReports checks the sockets of suspect partitions. A report of the next round waits, because its sender's clock is a little ahead.
+func (a *connectionAudit) compareReports(round uint64) {
+	results := map[shard.NodeID]audit.Result{}
+	a.mu.Lock()
+	for owner, report := range sched.Range(a.reports) {
+		if report.Round != round+1 {
+			delete(a.reports, owner)
+			results[owner] = a.auditor.Compare(owner, report)
+		}
+	}
+	a.mu.Unlock()
+
+	c := a.core
+	for owner, result := range sched.Range(results) {
+		check := &result.Check
+		if *check == (audit.Check{}) {
+			continue
+		}
+		for view, count := range result.Repairs {
+			a.repairs.WithLabelValues(audit.View(view).String()).Add(float64(count))
+		}
+		if !check.Players.Empty() {
+			c.Gateway.ReportSockets(check.Players, result.MayCompareTopics)
+		}
+		if !check.Rooms.Empty() {
+			c.Relays.RequestResends(func(topic string) bool { return check.Rooms.Has(shard.PartitionOf(envelope.RoomKey(topic))) })
+		}
+		_ = c.Router.ToNode(owner, envelope.Pack("", check)) // a later round is the retry
+	}
+}
+
+// handleCheck makes players and rooms ask a gateway about their sockets.
+func (a *connectionAudit) handleCheck(gateway shard.NodeID, check *audit.Check) {
+	partitions := check.Players
+	partitions.AddAll(&check.Rooms)
+	a.core.Workers.Walk(partitions, func(w *shard.Worker, at shard.Visit) (items int) {
+		switch e := at.Entity.(type) {
+		case *player.Entity:
+			if check.Players.Has(at.Partition) && e.IsConnectedVia(gateway.Name) {
+				w.WithEntity(at.Key, func(shard.Entity) { e.CheckSocket(w) })
+			}
+		case *room.Entity:
+			if check.Rooms.Has(at.Partition) {
+				w.WithEntity(at.Key, func(shard.Entity) { e.CheckSockets(w, gateway) })
+			}
+		}
+		return 0
+	}, nil)
+}
+
+func (a *connectionAudit) reportPending(report func(pending.Work)) {
+	c := a.core
+	if !a.isOn() || c.IsDegraded() {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.auditor.ReportPending(audit.RoundAt(a.clusterTime()), c.Router.Table(), c.Router.Self(), report)
+}
