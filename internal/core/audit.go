@@ -26,6 +26,7 @@ type connectionAudit struct {
 	repairs      *prometheus.CounterVec
 	arrived      chan struct{} // capacity 1: there is a new report
 	isCollecting atomic.Bool   // the workers are adding up an earlier round
+	closed       closedSockets
 
 	mu      sync.Mutex // guards what follows
 	auditor audit.Auditor
@@ -34,8 +35,7 @@ type connectionAudit struct {
 
 func newConnectionAudit(c *Core) *connectionAudit {
 	repairs := metric.Of(c.opt.Registerer, "node").Counters("connection_repairs_total",
-		"Partitions whose players or rooms disagreed with this node's sockets in two audits, and were repaired. Rooms also learn of closed "+
-			"sockets in this way.", "view")
+		"Partitions whose players or rooms disagreed with this node's sockets in two audits, and were repaired.", "view")
 	repairs.WithLabelValues(audit.Players.String())
 	repairs.WithLabelValues(audit.Rooms.String())
 	return &connectionAudit{core: c, repairs: repairs, arrived: make(chan struct{}, 1), reports: map[shard.NodeID]*audit.Report{}}
@@ -77,6 +77,8 @@ func (a *connectionAudit) run(ctx context.Context) {
 func (a *connectionAudit) beginRound(ctx context.Context, round uint64) {
 	c := a.core
 	table := c.Router.Table()
+	own := new(audit.Sums)
+	a.closed.take(c, own)
 	if !a.isOn() {
 		return
 	}
@@ -84,7 +86,6 @@ func (a *connectionAudit) beginRound(ctx context.Context, round uint64) {
 		a.collect(round, table)
 	}
 
-	own := new(audit.Sums)
 	done := make(chan struct{})
 	c.Relays.EachTopic(func(topic string, conns iter.Seq[uint64]) {
 		hash, sum := audit.TopicHash(topic), uint64(0)
@@ -92,7 +93,7 @@ func (a *connectionAudit) beginRound(ctx context.Context, round uint64) {
 			sum += audit.SocketHash(conn, hash)
 			c.Gateway.CountTopic(conn, hash)
 		}
-		own.Add(audit.Rooms, shard.PartitionOf(envelope.RoomKey(topic)), sum)
+		own.Add(audit.Rooms, partitionOfTopic(topic), sum)
 	})
 	c.Relays.AfterQueued(func() { close(done) })
 	if sched.Await(ctx.Done(), done, nil) != sched.Received {
@@ -104,6 +105,8 @@ func (a *connectionAudit) beginRound(ctx context.Context, round uint64) {
 	defer a.mu.Unlock()
 	a.auditor.Begin(round, table, own)
 }
+
+func partitionOfTopic(topic string) uint16 { return shard.PartitionOf(envelope.RoomKey(topic)) }
 
 // collect sends each gateway the sums of this node's players and rooms. It does not wait for the workers.
 func (a *connectionAudit) collect(round uint64, table *shard.Table) {
@@ -147,16 +150,19 @@ func (a *connectionAudit) handleReport(from shard.NodeID, report *audit.Report) 
 // compareReports checks the sockets of suspect partitions. A report of the next round waits, because its sender's clock is a little ahead.
 func (a *connectionAudit) compareReports(round uint64) {
 	results := map[shard.NodeID]audit.Result{}
+	var reported shard.PartitionSet
 	a.mu.Lock()
 	for owner, report := range sched.Range(a.reports) {
 		if report.Round != round+1 {
 			delete(a.reports, owner)
 			results[owner] = a.auditor.Compare(owner, report)
+			reported.AddAll(&report.Partitions)
 		}
 	}
 	a.mu.Unlock()
 
 	c := a.core
+	a.closed.report(c.Router, reported)
 	for owner, result := range sched.Range(results) {
 		check := &result.Check
 		if *check == (audit.Check{}) {
@@ -169,7 +175,7 @@ func (a *connectionAudit) compareReports(round uint64) {
 			c.Gateway.ReportSockets(check.Players, result.MayCompareTopics)
 		}
 		if !check.Rooms.Empty() {
-			c.Relays.RequestResends(func(topic string) bool { return check.Rooms.Has(shard.PartitionOf(envelope.RoomKey(topic))) })
+			c.Relays.RequestResends(func(topic string) bool { return check.Rooms.Has(partitionOfTopic(topic)) })
 		}
 		_ = c.Router.ToNode(owner, envelope.Pack("", check)) // a later round is the retry
 	}

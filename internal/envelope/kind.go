@@ -123,6 +123,9 @@ const (
 	// Package audit.
 	AuditReport Kind = 64
 	AuditCheck  Kind = 65
+
+	// Package stream.
+	SocketsClosed Kind = 66
 )
 
 // kindCount is one more than the highest kind.
@@ -159,7 +162,7 @@ var kinds = [...]struct {
 	HealthPing: {"health-probe", false}, HealthReply: {"health-reply", false},
 	NodeCall: {"node-call", true}, NodeReply: {"node-reply", false},
 	LossProbe:   {"loss-probe", false},
-	AuditReport: {"audit-report", false}, AuditCheck: {"audit-check", false},
+	AuditReport: {"audit-report", false}, AuditCheck: {"audit-check", false}, SocketsClosed: {"sockets-closed", true},
 }
 
 func (k Kind) String() string {

@@ -3,7 +3,9 @@ package room
 import (
 	"slices"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -22,6 +24,15 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 	m := r.findMember(closed.Player, closed.Session)
 	if m != nil && m.node == closed.Node && (m.conn == closed.Conn || m.conn == 0) {
 		r.markAway(w, m)
+	}
+}
+
+// handleSocketsClosed handles the same news from a gateway.
+func (r *Entity) handleSocketsClosed(w *shard.Worker, closed *stream.SocketsClosed) {
+	for name, conn := range sched.Range(closed.Conns) {
+		if m := r.members.byName[name]; m != nil && m.node == closed.Node && m.conn == conn {
+			r.markAway(w, m)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/base/timing"
+	"gamed/internal/entity/audit"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -268,4 +269,21 @@ func TestRollCall_RetriedAfterFullQueue(t *testing.T) {
 			t.Errorf("retried roll calls = %+v, want one", got)
 		}
 	})
+}
+
+// BenchmarkAudit measures for how long one slice of a large room occupies its worker.
+func BenchmarkAudit(b *testing.B) {
+	r := &Entity{}
+	r.members.resetPerMessageState(nil)
+	for i := range uint64(100_000) {
+		r.members.add(&member{name: fmt.Sprint("p", i), node: far, conn: i + 1, isAttached: true})
+	}
+	table := &shard.Table{Nodes: []shard.NodeID{copyNode, far}}
+	collector := audit.NewCollector(1, table, table.OwnedBy(copyNode))
+
+	for from := 0; b.Loop(); from = (from + shard.WalkSlice) % (r.members.Len() - shard.WalkSlice) {
+		r.EachSocket(from, shard.WalkSlice, func(gateway envelope.NodeID, conn uint64) {
+			collector.Add(gateway, audit.Rooms, 0, audit.SocketHash(conn, 1))
+		})
+	}
 }

@@ -139,6 +139,8 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		r.handleCall(w, e)
 	case envelope.AskAttach:
 		envelope.Open(e, func(m *stream.AskAttach) { r.rollCall.handleAttachRequest(w, m) })
+	case envelope.SocketsClosed:
+		envelope.Open(e, func(m *stream.SocketsClosed) { r.handleSocketsClosed(w, m) })
 	case envelope.Resend:
 		envelope.Open(e, func(m *stream.Resend) { r.resendPushesToRelay(w, m.Node, m.After) })
 	case envelope.Receipt:

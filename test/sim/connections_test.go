@@ -391,7 +391,8 @@ func TestSimAudit_ChurnClosesNoSocket(t *testing.T) {
 	})
 }
 
-func TestSimAudit_IdleMembersAndFailoverCauseNoCheck(t *testing.T) {
+// A check of a large room is expensive, so nothing ordinary may cause one.
+func TestSimAudit_ChecksNothingWithoutLoss(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.hasAudit = true
 		w.buildCluster(3, 0, true, "memory")
@@ -407,10 +408,15 @@ func TestSimAudit_IdleMembersAndFailoverCauseNoCheck(t *testing.T) {
 		if w.countMessages(envelope.Sync, envelope.Replicate, envelope.Confirm) > 0 || w.messages[envelope.AuditReport] == 0 {
 			w.fail("messages while all members are idle = %v, want only periodic ones", w.messages)
 		}
+		for _, p := range phones[:40] {
+			p.leave(false)
+			w.run(time.Second, nil)
+		}
+		w.run(audit.Interval, nil) // a report of closed sockets would be lost with its receiver
 		w.do("kill 1")
 		w.run(agreementTime, nil)
 		if count := w.messages[envelope.AuditCheck]; count > 0 {
-			w.fail("a failover has caused %d checks, want 0", count)
+			w.fail("closed apps and a failover have caused %d checks, want 0", count)
 		}
 	})
 }

@@ -18,5 +18,5 @@ func TestFormats(t *testing.T) {
 	envelopetest.Golden(t, &RollCall{}, &Resend{}, &AskAttach{}, &Receipt{},
 		s.Push(7, frame), s.Announce(frame, "ann"), s.Position(7), s.Skip(7), *s.RollCall(node, &RollCall{}),
 		s.Attach("ann", 5, 7, frame, envelope.FlagHold|envelope.FlagMissed), s.Detach("ann", node, 5),
-		envelopetest.Bytes{Name: "sections", Encoded: sections.Append(nil)})
+		envelopetest.Bytes{Name: "sections", Encoded: sections.Append(nil)}, &SocketsClosed{})
 }

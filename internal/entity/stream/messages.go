@@ -103,11 +103,20 @@ type AskAttach struct {
 	Node   envelope.NodeID `msgpack:"node"`
 	Conn   uint64          `msgpack:"conn"`
 
-	IsClosed bool `msgpack:"closed,omitempty"` // the socket has ended, so the room asks the player's entity instead
+	IsClosed bool `msgpack:"closed,omitempty"` // the socket has ended, so the member is away
 }
 
 // Kind implements envelope.Message.
 func (*AskAttach) Kind() envelope.Kind { return envelope.AskAttach }
+
+// SocketsClosed tells a room which of its members' sockets on a node have closed since the last audit.
+type SocketsClosed struct {
+	Node  envelope.NodeID `msgpack:"node"`
+	Conns MemberConns     `msgpack:"conns"`
+}
+
+// Kind implements envelope.Message.
+func (*SocketsClosed) Kind() envelope.Kind { return envelope.SocketsClosed }
 
 // AskReceipt asks a relay which of the room's numbered messages it has received. last is the Ref of the latest one.
 func (s Source) AskReceipt(last uint64) envelope.Envelope {

@@ -66,12 +66,11 @@ type Relays struct {
 
 type relayItem struct {
 	env          envelope.Envelope
-	closedConn   uint64                          // not 0: the connection that ended
-	wasSentAway  bool                            // with closedConn, see stoppage.EndedSocket
-	probe        *pendingClockProbe              // not nil: a probe to reply to
-	reached      func()                          // not nil: see AfterQueued
-	releasedConn uint64                          // not 0: the connection for which the stream of env.Topic continues after env.Offset
-	visit        func(*relayWorker, *topicRelay) // not nil: it is called for each topic
+	closedConn   uint64             // not 0: the connection that ended
+	wasSentAway  bool               // with closedConn, see stoppage.EndedSocket
+	probe        *pendingClockProbe // not nil: a probe to reply to
+	releasedConn uint64             // not 0: the connection for which the stream of env.Topic continues after env.Offset
+	task         func(*relayWorker) // not nil: a function to run
 }
 
 var maxQueuedPushes = knob.New("relay: queued pushes of one topic", 1024, 4) // the pushes that repair one member must fit
@@ -174,9 +173,28 @@ func (rs *Relays) EachTopic(f func(topic string, conns iter.Seq[uint64])) {
 	rs.visitTopics(func(_ *relayWorker, rl *topicRelay) { f(rl.topic, rl.conns) })
 }
 
+// TakeClosed gives f the members' sockets that have closed since the last call, and that their rooms have not detached. It works like
+// EachTopic. Call it regularly, because they are kept until then.
+func (rs *Relays) TakeClosed(f func(topic string, conns stream.MemberConns)) {
+	rs.onEachWorker(func(r *relayWorker) {
+		for topic, conns := range sched.Range(r.closed) {
+			f(topic, conns)
+		}
+		r.closed = nil
+	})
+}
+
 func (rs *Relays) visitTopics(visit func(*relayWorker, *topicRelay)) {
+	rs.onEachWorker(func(r *relayWorker) {
+		for rl := range sched.Values(r.topics) {
+			visit(r, rl)
+		}
+	})
+}
+
+func (rs *Relays) onEachWorker(task func(*relayWorker)) {
 	for _, b := range rs.mailboxes {
-		_ = b.PutAlways(relayItem{visit: visit}) // if the mailbox is closed, nobody listens any more
+		_ = b.PutAlways(relayItem{task: task}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
@@ -190,12 +208,9 @@ func (rs *Relays) RemoveConn(conn uint64, wasSentAway bool) {
 // AfterQueued calls done on a new goroutine, when the relays have handled all that is queued now. After Close it never does.
 func (rs *Relays) AfterQueued(done func()) {
 	var count atomic.Int64
-	reached := func() {
+	rs.onEachWorker(func(*relayWorker) {
 		if count.Add(1) == int64(len(rs.mailboxes)) {
 			sched.Go(done)
 		}
-	}
-	for _, b := range rs.mailboxes {
-		_ = b.PutAlways(relayItem{reached: reached})
-	}
+	})
 }

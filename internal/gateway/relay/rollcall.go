@@ -18,6 +18,25 @@ type absentMember struct {
 	conn        uint64
 }
 
+// closedSockets holds, by topic, the closed sockets that a room may still list. See [Relays.TakeClosed].
+type closedSockets map[string]stream.MemberConns
+
+func (c *closedSockets) add(topic, member string, conn uint64) {
+	if *c == nil {
+		*c = closedSockets{}
+	}
+	if (*c)[topic] == nil {
+		(*c)[topic] = stream.MemberConns{}
+	}
+	(*c)[topic][member] = conn
+}
+
+func (c *closedSockets) remove(topic, member string, conn uint64) {
+	if conns := (*c)[topic]; conns[member] == conn {
+		delete(conns, member)
+	}
+}
+
 // reconcileMembers compares a page of the room's member list with the members that the relay has.
 func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCall) {
 	topic := source.Topic

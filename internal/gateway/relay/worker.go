@@ -27,6 +27,7 @@ type relayWorker struct {
 	earlyReleases   map[uint64]map[string]uint64 // by connection and topic: the offset in a reply that passed before the Attach came
 	behind          map[*topicRelay]bool         // topics that are missing pushes
 	absent          map[absentMember]bool
+	closed          closedSockets
 	endedByTopic    map[string]*endedSockets // of the topics whose rooms probe this node
 	endedSweptAt    time.Time
 	batch           pushBatch
@@ -144,20 +145,17 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		for _, s := range r.conns[it.closedConn] {
 			r.removeMemberAndEmptyTopic(r.topics[s.topic], s.name, it.closedConn)
 			r.noteEndedSocket(s.topic, s.name, it.closedConn, it.wasSentAway)
+			r.closed.add(s.topic, s.name, it.closedConn)
 		}
 		delete(r.conns, it.closedConn)
 		delete(r.detachedOffsets, it.closedConn)
 		delete(r.earlyReleases, it.closedConn)
-	case it.reached != nil:
-		it.reached()
 	case it.probe != nil:
 		r.answerClockProbe(it.probe)
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
-	case it.visit != nil:
-		for rl := range sched.Values(r.topics) {
-			it.visit(r, rl)
-		}
+	case it.task != nil:
+		it.task(r)
 	case it.env.Kind == envelope.Out:
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.insertState(rl, &it.env)
@@ -312,6 +310,7 @@ const maxRememberedTopics = 256
 func (r *relayWorker) detachMember(topic, member string, conn uint64) {
 	r.flushBatch()
 	delete(r.absent, absentMember{topic: topic, name: member, conn: conn})
+	r.closed.remove(topic, member, conn)
 	rl := r.topics[topic]
 	if rl == nil {
 		return
