@@ -54,6 +54,7 @@ type Client struct {
 	sendTimer     *time.Timer // calls sendQueuedCalls at sendTimerAt
 	sendTimerAt   time.Time   // zero: the timer is not set
 	seen          topicOffsets
+	seenAtCutOff  map[string]uint64 // seen when the node said that it is cut off; nil: it has not. Later offsets are valid nowhere else
 	clock         serverClock
 	stats         Stats
 	isClosing     bool  // Close was called

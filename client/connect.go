@@ -243,7 +243,7 @@ func (c *Client) buildHelloFrame(token string) []byte {
 		Ref: c.ref, Attempt: c.helloCount, WantsPulse: true}
 	if c.stats.Connects > 0 {
 		h.Session = c.welcome.Session
-		h.Seen = c.seen.offsetsForHello(len(h.Name) + len(h.Token) + len(h.Session))
+		h.Seen = c.seen.offsetsForHello(len(h.Name)+len(h.Token)+len(h.Session), c.seenAtCutOff)
 	} else if c.opts.Resume {
 		h.Session = "last"
 	}
@@ -283,6 +283,7 @@ func (c *Client) handleWelcome(l *link, w wire.Welcome) error {
 		l.maxOpenCalls = int(min(w.Limits.Outstanding, 1<<16))
 	}
 
+	c.seenAtCutOff = nil
 	c.stats.Connects++
 	first := c.stats.Connects == 1
 	resumed := w.Resumed && !first

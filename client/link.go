@@ -234,11 +234,20 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 	return nil
 }
 
+// isCutOff reports whether a push "degraded" comes from a node that is cut off.
+func isCutOff(degraded Payload) bool {
+	fields := degraded.Fields()
+	return fields.Bool("cut_off")
+}
+
 func (c *Client) handlePush(f *wire.Push) {
 	c.mu.Lock()
 	topic, fresh, missing := c.seen.recordPushOffset(f.Topic, f.Offset)
 	if c.findEndedRoom(topic) != nil {
 		delete(c.seen, topic)
+	}
+	if topic == "" && string(f.Event) == wire.EventDegraded && c.seenAtCutOff == nil && isCutOff(f.Payload) {
+		c.seenAtCutOff = c.seen.snapshot()
 	}
 	isDuplicate := !fresh && string(f.Event) != "state" // a push "state" may repeat the offset of the last push
 	if isDuplicate {

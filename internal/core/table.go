@@ -33,6 +33,9 @@ func (c *Core) Install(t *shard.Table) {
 	c.isCutOff.Store(old.IsCutOff || t.IsCutOff)
 	defer c.isCutOff.Store(t.IsCutOff)
 
+	if t.IsCutOff && !old.IsCutOff { // before any push that the majority does not have
+		c.Gateway.SendAllAtOnce(cutOffPush)
+	}
 	if moved {
 		c.ownersTable.Store(nil)
 	}
@@ -245,13 +248,22 @@ func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
 }
 
 func degradedPush(isDegraded bool) []byte {
-	return wire.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", isDegraded).Payload())
+	return wire.AppendPush(nil, "", 0, wire.EventDegraded, part.NewMap().Bool("on", isDegraded).Payload())
 }
+
+// cutOffPush tells a client that the offsets which it gets from now on are valid on no other connection. The majority gives the same offsets
+// to other pushes.
+var cutOffPush = wire.AppendPush(nil, "", 0, wire.EventDegraded, part.NewMap().Bool("on", true).Bool("cut_off", true).Payload())
 
 // correctDegradedStatus pushes whether this node is degraded to a new connection whose client may assume otherwise. That happens in two
 // cases. WELCOME has the status of the node that owns the player, which may recover later than this node, and no broadcast would then
 // correct it. And a client that resumes may have missed the last broadcast.
 func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome wire.Welcome) {
+	if c.isCutOff.Load() {
+		conn.Send(cutOffPush)
+		return
+	}
+
 	recoveredAt := c.recoveredAt.Load()
 	mayHaveMissedRecovery := welcome.Resumed && recoveredAt != nil && time.Since(*recoveredAt) < c.opt.SessionTTL
 	assumed := welcome.Degraded || mayHaveMissedRecovery && !c.IsDegraded()

@@ -126,6 +126,17 @@ func (g *Gateway) SendAll(ctx context.Context, frames []byte, giveWay func()) {
 	}
 }
 
+// SendAllAtOnce sends frames to every client that has got WELCOME.
+func (g *Gateway) SendAllAtOnce(frames []byte) {
+	for sock := range g.allSockets {
+		sock.mu.Lock()
+		if sock.isWelcomed() {
+			sock.conn.Send(frames)
+		}
+		sock.mu.Unlock()
+	}
+}
+
 // GoawayAll closes all connections with GOAWAY. The clients reconnect after minRetryMS, plus up to 1.5 s of jitter.
 func (g *Gateway) GoawayAll(code protocol.Code, reason string, minRetryMS int64) {
 	for sock := range g.allSockets {

@@ -205,7 +205,8 @@ const maxReplayBytes = 10 * stream.MaxBytes
 func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 	s := p.session
 	m := membership.Resume{Session: s.id, Node: s.node, Conn: s.conn}
-	if offset, named := seenOffset(s.resume.seen, topic); named && !p.needsStateAfterSetBack(topic) {
+	isCutOff := p.deps.Replica.Router.Table().IsCutOff // the room here may have given the client's offset to another push
+	if offset, named := seenOffset(s.resume.seen, topic); named && !isCutOff && !p.needsStateAfterSetBack(topic) {
 		m.Seen = &offset
 	}
 	if n := len(s.topics); n*stream.MaxBytes > maxReplayBytes {

@@ -82,6 +82,7 @@ namespace Gamed {
         const long JumpMs = 1000;          // if the machine's clock jumps by more, the device may have slept
         const long SlowPongMs = 300;       // a PONG that takes longer may have waited for the app, not for the network
         const int AccountRetryMs = 1000;   // the pause before a link or an erasure is sent again
+        const long ForkedOffset = (1L << 53) - 1; // no stream reaches it, so the server sends the topic's state
         const int HelloBytes = 15000;      // for the token and the offsets; the server takes 16 KiB
         const int FrameBytes = 65500;      // the server takes 64 KiB, and ends the session of a client that sends more
         const int OpenBytes = 192 * 1024;  // of all open calls; the server refuses calls beyond 256 KiB
@@ -185,6 +186,7 @@ namespace Gamed {
         readonly List<Pending> calls = new List<Pending>(); // calls without a final answer and casts that wait, in the app's order
         readonly List<Pending> joins = new List<Pending>(); // those that are answered, and wait for the room's first view
         readonly Dictionary<string, long> seen = new Dictionary<string, long>(); // topic → offset of the last push
+        Dictionary<string, long> seenAtCutOff; // the same when the node said that it is cut off. Later offsets are valid nowhere else
         readonly Dictionary<string, Room> rooms = new Dictionary<string, Room>();
         readonly List<Room> endedRooms = new List<Room>(); // the oldest first
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
@@ -513,7 +515,8 @@ namespace Gamed {
                 var offsets = new Map();
                 foreach (var stream in seen) {
                     room -= Encoding.UTF8.GetByteCount(stream.Key) + 20;
-                    if (room > 0) offsets[stream.Key] = stream.Value;
+                    bool isForked = seenAtCutOff != null && !seenAtCutOff.Contains(stream);
+                    if (room > 0) offsets[stream.Key] = isForked ? ForkedOffset : stream.Value;
                 }
                 hello["session"] = Session;
                 hello["seen"] = offsets;
@@ -721,6 +724,7 @@ namespace Gamed {
             lastRef = Math.Max(lastRef, welcome.Int("ref"));
             pace.SetLimits(limits.Int("rate"), limits.Int("burst"));
             book.Learn(welcome.List("addrs"), link.Address, Tls, welcome.Text("owner"));
+            seenAtCutOff = null;
             foreach (var topic in seen.Keys.ToList()) {
                 if (!isResumed || !missed.ContainsKey(topic) || missed.Flag(topic)) seen.Remove(topic); // it goes on at another offset
             }
@@ -748,6 +752,7 @@ namespace Gamed {
                 if (name != "state" && seen.TryGetValue(topic, out var last) && offset <= last) return; // a replay may overlap
                 seen[topic] = offset;
             }
+            if (topic == "" && name == "degraded" && payload.Flag("cut_off")) seenAtCutOff = seenAtCutOff ?? new Dictionary<string, long>(seen);
             if (name == "state") {
                 // The server repeats its first answer to a join of an earlier connection. This state is newer.
                 foreach (var call in calls.Where(c => c.Topic == topic && c.Ref > 0 && c.Attempt < attempt)) call.IsOutdated = true;

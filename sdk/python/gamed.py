@@ -40,6 +40,7 @@ TICK = 0.25  # how often deadlines are checked
 STALL = 1.0  # a longer gap between two ticks means that the app has blocked, or the device has slept
 SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
 MAX_INPUT = 1 << 20  # bytes of one frame from the server
+FORKED_OFFSET = 2**53 - 1  # no stream reaches it, so the server sends the topic's state
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
 MAX_RENEWAL_INTERVAL = 86400  # in seconds
 RENEW_TIMEOUT = 2
@@ -119,6 +120,7 @@ class Client:
         self._silent_attempts = 0  # attempts in a row that brought no frame in time
         self._calls = []  # calls without a final answer and casts that wait, in the app's order
         self._seen = {}  # topic → offset of the last push
+        self._seen_at_cut_off = None  # the same when the node said that it is cut off. Later offsets are valid nowhere else
         self._rooms = {}
         self._ended_rooms = {}  # the oldest first
         self._clock = time.time() - _now()  # the server's time minus _now()
@@ -326,8 +328,9 @@ class Client:
             hello["seen"], room = {}, HELLO_BYTES - len(self.token)
             for topic, offset in self._seen.items():
                 room -= len(json.dumps(topic)) + 20
+                is_forked = self._seen_at_cut_off is not None and self._seen_at_cut_off.get(topic) != offset
                 if room > 0:
-                    hello["seen"][topic] = offset
+                    hello["seen"][topic] = FORKED_OFFSET if is_forked else offset
         self._send([HELLO, hello])
 
     def _send(self, frame):
@@ -522,6 +525,7 @@ class Client:
         self._failure = None
         self._pace.set_limits(limits.get("rate"), limits.get("burst"))
         self._book.learn(welcome.get("addrs"), link.address, welcome.get("owner"))
+        self._seen_at_cut_off = None
         # The streams of the other topics go on at another offset.
         self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and missed.get(topic) is False}
         for room in reversed(list(self._rooms.values())):
@@ -552,6 +556,8 @@ class Client:
             if event != "state" and offset <= self._seen.get(topic, 0):
                 return  # a replay may overlap
             self._seen[topic] = offset
+        if not topic and event == "degraded" and _field(payload, "cut_off") and self._seen_at_cut_off is None:
+            self._seen_at_cut_off = dict(self._seen)
         if event == "state":
             # The server repeats its first answer to a join of an earlier connection. This state is newer.
             for call in self._calls:

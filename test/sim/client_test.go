@@ -35,6 +35,7 @@ type client struct {
 	ref       uint64
 	open      []*call
 	offset    uint64            // last offset received in the lobby's stream
+	atCutOff  *uint64           // offset when the node said that it is cut off; nil: it has not
 	heard     map[string]uint64 // the ref of each sender's last chat message
 	words     map[string]bool
 	said      []message // acknowledged chat messages
@@ -49,6 +50,7 @@ type client struct {
 	pushedAt time.Duration // when it last got a push of the lobby's stream
 	missed   missedPushes
 
+	awaitsState  bool // WELCOME has reported the lobby as missed, so offset is void
 	connects     int
 	degraded     []bool // the values of the push "degraded", in order
 	seesDegraded bool   // according to the last WELCOME or push
@@ -246,6 +248,9 @@ func (c *client) connect(n *node) {
 	} else {
 		h.Ref = c.ref
 		h.Seen = []wire.Seen{{Topic: lobby, Offset: c.offset}}
+		if c.awaitsState || c.atCutOff != nil && *c.atCutOff != c.offset {
+			h.Seen[0].Offset = wire.ForkedOffset
+		}
 	}
 
 	n.core.Gateway.Hello(c.conn, h)
@@ -274,6 +279,8 @@ func (c *client) read() {
 			w.fail("%s has lost its session", c.name)
 		}
 		k.welcomed = true
+		c.awaitsState = slices.Contains(f.Missed, wire.Missed{Topic: lobby, Missed: true})
+		c.atCutOff = nil
 		c.seesDegraded = f.Degraded
 		c.session = f.Session
 	}
@@ -288,7 +295,11 @@ func (c *client) read() {
 		} else if ok && string(p.Event) == "degraded" {
 			fields := part.Payload(p.Payload).Fields()
 			c.seesDegraded = fields.Bool("on")
-			c.degraded = append(c.degraded, c.seesDegraded)
+			if !fields.Bool("cut_off") {
+				c.degraded = append(c.degraded, c.seesDegraded)
+			} else if c.atCutOff == nil {
+				c.atCutOff = new(c.offset)
+			}
 		}
 		b = b[n:]
 	}
@@ -378,6 +389,10 @@ func (c *client) pushed(p wire.Push) {
 	before, isAcrossFork := c.offset, w.hasForkSince(c.pushedAt)
 	c.offset, c.pushedAt = p.Offset, w.now()
 	if string(p.Event) == "state" {
+		c.awaitsState = false
+		if c.atCutOff != nil {
+			*c.atCutOff = wire.ForkedOffset // the libraries had forgotten their offset at WELCOME
+		}
 		c.checkState(before, isAcrossFork)
 		return
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -31,6 +32,7 @@ type phone struct {
 	up, down []frame       // in flight on conn
 	session  string
 	offsets  map[string]uint64 // the last offset of each stream
+	atCutOff map[string]uint64 // the same when the node said that it is cut off; nil: it has not
 	ref      uint64
 	open     []*phoneCall
 	retries  int // number of reconnects and retried calls
@@ -174,6 +176,9 @@ func (p *phone) connect(n *node) {
 	if p.session != "" {
 		hello.Ref = p.highestSentRef
 		for topic, offset := range sched.Range(p.offsets) {
+			if earlier, ok := p.atCutOff[topic]; p.atCutOff != nil && (!ok || earlier != offset) {
+				offset = wire.ForkedOffset
+			}
 			hello.Seen = append(hello.Seen, wire.Seen{Topic: topic, Offset: offset})
 		}
 	}
@@ -206,6 +211,12 @@ func (p *phone) receive() {
 func (p *phone) handleWelcome(frame []byte) {
 	welcome, _ := wire.ParseWelcome(frame[wire.LengthSize:])
 	p.w.logFor(p.name, "is welcomed: resumed %v, missed %v", welcome.Resumed, welcome.Missed)
+	p.atCutOff = nil
+	for _, m := range welcome.Missed {
+		if m.Missed && m.Topic != "" {
+			delete(p.offsets, m.Topic)
+		}
+	}
 	if p.onWelcome != nil {
 		p.onWelcome(welcome)
 	}
@@ -221,6 +232,9 @@ func (p *phone) handleWelcome(frame []byte) {
 func (p *phone) handlePush(push wire.Push) {
 	p.w.logFor(p.name, "gets %q %d %s %.200q", push.Topic, push.Offset, push.Event, push.Payload)
 	p.onPush(push)
+	if fields := part.Payload(push.Payload).Fields(); string(push.Event) == wire.EventDegraded && fields.Bool("cut_off") && p.atCutOff == nil {
+		p.atCutOff = maps.Clone(p.offsets)
+	}
 	if push.Offset > 0 {
 		p.offsets[string(push.Topic)] = push.Offset
 	}

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -89,6 +90,50 @@ func TestSimPartition_HidesRejectionOfRetry(t *testing.T) {
 				w.do("mend")
 				if !w.run(time.Minute, hasReply) || got != protocol.CodeOK {
 					w.fail("after the network partition the call returned %q, want ok", got)
+				}
+			})
+		})
+	}
+}
+
+// Both sides of a network partition give the same offsets to different pushes. A client that changes sides must get the room's state.
+func TestSimPartition_ClientChangesSides(t *testing.T) {
+	for name, sides := range map[string][]int{"it is cut off with its node": {2, 0}, "it visits the cut-off node": {0, 2, 0}} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.buildCluster(3, 0, false, "files")
+				ann := w.addPhone(w.nameOwnedBy("ann", w.slots[0]), lobby, 0)
+				speakers := []*phone{w.addPhone("bob", lobby, 0), w.addPhone("cat", lobby, 0)}
+				ann.connect(w.slots[sides[0]])
+				speakers[0].connect(w.slots[0])
+				speakers[1].connect(w.slots[2])
+				w.callAll("join", nil, ann, speakers[0], speakers[1])
+				w.run(time.Second, nil)
+				w.do("split 12|3")
+				for range 3 { // the majority may number these before it drops the sockets of node 3
+					speakers[0].call("say", map[string]string{"text": "early"}, ignoreReply)
+				}
+				w.run(12*time.Second, nil)
+
+				for _, side := range sides[1:] {
+					if side == 2 {
+						for range 4 {
+							w.callAll("say", map[string]string{"text": "ahead"}, speakers[1])
+						}
+					}
+					w.callAll("say", map[string]string{"text": "cut off"}, speakers[1])
+					for side == 0 && ann.offsets[lobby] >= speakers[0].offsets[lobby] && !w.failed {
+						w.callAll("say", map[string]string{"text": "majority"}, speakers[0])
+					}
+					w.run(time.Second, nil)
+
+					hasState := false
+					ann.onPush = func(push wire.Push) { hasState = hasState || string(push.Event) == "state" }
+					ann.disconnect(0)
+					ann.connect(w.slots[side])
+					if !w.run(5*time.Second, func() bool { return hasState }) {
+						w.fail("the client got no state on node %d", side+1)
+					}
 				}
 			})
 		})
