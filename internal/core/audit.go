@@ -24,21 +24,24 @@ import (
 type connectionAudit struct {
 	core         *Core
 	repairs      *prometheus.CounterVec
-	arrived      chan struct{} // capacity 1: there is a new report
+	arrived      chan struct{} // capacity 1: there is a new report, or a check can begin
 	isCollecting atomic.Bool   // the workers are adding up an earlier round
+	isChecking   atomic.Bool   // the workers are checking the sockets of one gateway
 	closed       closedSockets
 
 	mu      sync.Mutex // guards what follows
 	auditor audit.Auditor
 	reports map[shard.NodeID]*audit.Report // the last one of each node, until it is compared
+	checks  map[shard.NodeID]*audit.Check  // the last one of each gateway, until it begins
 }
 
 func newConnectionAudit(c *Core) *connectionAudit {
 	repairs := metric.Of(c.opt.Registerer, "node").Counters("connection_repairs_total",
-		"Partitions whose players or rooms disagreed with this node's sockets in two audits, and were repaired.", "view")
+		"Partitions whose players or rooms disagreed with this node's sockets in two audits, so that a repair was started.", "view")
 	repairs.WithLabelValues(audit.Players.String())
 	repairs.WithLabelValues(audit.Rooms.String())
-	return &connectionAudit{core: c, repairs: repairs, arrived: make(chan struct{}, 1), reports: map[shard.NodeID]*audit.Report{}}
+	return &connectionAudit{core: c, repairs: repairs, arrived: make(chan struct{}, 1), reports: map[shard.NodeID]*audit.Report{},
+		checks: map[shard.NodeID]*audit.Check{}}
 }
 
 func (a *connectionAudit) isOn() bool {
@@ -71,6 +74,7 @@ func (a *connectionAudit) run(ctx context.Context) {
 			return
 		}
 		a.compareReports(round)
+		a.beginNextCheck()
 	}
 }
 
@@ -181,23 +185,44 @@ func (a *connectionAudit) compareReports(round uint64) {
 	}
 }
 
-// handleCheck makes players and rooms ask a gateway about their sockets.
-func (a *connectionAudit) handleCheck(gateway shard.NodeID, check *audit.Check) {
-	partitions := check.Players
-	partitions.AddAll(&check.Rooms)
-	a.core.Workers.Walk(partitions, func(w *shard.Worker, at shard.Visit) (items int) {
-		switch e := at.Entity.(type) {
-		case *player.Entity:
-			if check.Players.Has(at.Partition) && e.IsConnectedVia(gateway.Name) {
-				w.WithEntity(at.Key, func(shard.Entity) { e.CheckSocket(w) })
-			}
-		case *room.Entity:
-			if check.Rooms.Has(at.Partition) {
-				w.WithEntity(at.Key, func(shard.Entity) { e.CheckSockets(w, gateway) })
-			}
+func (a *connectionAudit) handleCheck(from shard.NodeID, check *audit.Check) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.checks[from] = check
+	wait.TrySignal(a.arrived)
+}
+
+// beginNextCheck makes players and rooms ask one gateway about their sockets. If all gateways had their turn at once, a large room would
+// handle no call between its roll calls.
+func (a *connectionAudit) beginNextCheck() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for gateway, check := range sched.Range(a.checks) {
+		if a.isChecking.Swap(true) {
+			return
 		}
-		return 0
-	}, nil)
+		delete(a.checks, gateway)
+		partitions := check.Players
+		partitions.AddAll(&check.Rooms)
+		a.core.Workers.Walk(partitions, func(w *shard.Worker, at shard.Visit) int { return checkSockets(w, at, gateway, check) }, func() {
+			a.isChecking.Store(false)
+			wait.TrySignal(a.arrived)
+		})
+	}
+}
+
+func checkSockets(w *shard.Worker, at shard.Visit, gateway shard.NodeID, check *audit.Check) (cost int) {
+	switch e := at.Entity.(type) {
+	case *player.Entity:
+		if check.Players.Has(at.Partition) && e.IsConnectedVia(gateway.Name) {
+			w.WithEntity(at.Key, func(shard.Entity) { e.CheckSocket(w) })
+		}
+	case *room.Entity:
+		if check.Rooms.Has(at.Partition) {
+			w.WithEntity(at.Key, func(shard.Entity) { cost = e.CheckSockets(w, gateway) })
+		}
+	}
+	return min(cost, shard.WalkSlice-1) // a roll call cannot be continued
 }
 
 func (a *connectionAudit) reportPending(report func(pending.Work)) {

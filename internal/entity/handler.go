@@ -201,6 +201,16 @@ func (r *Runtime) Invoke(w *shard.Worker, p *Part, h part.Handler, handle func(*
 	return r.invoke(w, p, h, handle) == resultDone
 }
 
+// InvokeOrPostpone is Invoke for a hook that the caller retries. It returns false if the hook cannot run now, or was undone. A panic is
+// final, because repeating it would put the entity into quarantine.
+func (r *Runtime) InvokeOrPostpone(w *shard.Worker, p *Part, h part.Handler, handle func(*part.Context)) (isFinal bool) {
+	if r.Quarantine.Remaining(w.Now()) > 0 {
+		return false
+	}
+	result := r.invoke(w, p, h, handle)
+	return result == resultDone || result == resultFailed
+}
+
 func (r *Runtime) invoke(w *shard.Worker, p *Part, h part.Handler, handle func(*part.Context)) handlerResult {
 	if p == nil {
 		return resultDone

@@ -31,8 +31,7 @@ func (g *Gateway) ReportSockets(partitions shard.PartitionSet, withTopics bool) 
 	for sock := range g.allSockets {
 		sock.mu.Lock()
 		if partitions.Has(sock.partition) && sock.isWelcomed() {
-			e := envelope.NewSeen(sock.key, sock.id, sock.own.offset, sock.conn.Age())
-			e.Flags = envelope.FlagAudit
+			e := g.newSeen(sock, envelope.FlagAudit)
 			if withTopics {
 				e.Ref = sock.sample.Stable()
 			}

@@ -72,9 +72,15 @@ func (g *Gateway) reportStreamOffsetToOwner(sock *socket) {
 	}
 }
 
-func (g *Gateway) sendSeen(sock *socket, flags envelope.Flags) error {
+func (g *Gateway) newSeen(sock *socket, flags envelope.Flags) envelope.Envelope {
 	e := envelope.NewSeen(sock.key, sock.id, sock.own.offset, sock.conn.Age())
 	e.Flags = flags
+	e.Received = g.clusterMillis(time.Now()) // when the socket had that age
+	return e
+}
+
+func (g *Gateway) sendSeen(sock *socket, flags envelope.Flags) error {
+	e := g.newSeen(sock, flags)
 	sock.knownTo = g.router.Table().PartitionTerm[sock.partition]
 	return g.router.RouteToPartition(&e, sock.partition)
 }

@@ -67,7 +67,7 @@ type Room interface {
 	// OnTick handles a tick of EffectTickInterval. It need not call Context.Changed.
 	OnTick(c *Context)
 	// OnConnection runs when a member's connection breaks while the session continues, and when the client is back. It runs only with
-	// Capabilities.WatchesConnections. The event is lost if its node dies, or if the client reconnects first.
+	// Capabilities.WatchesConnections. A crash may delay it, and it is left out if the client reconnects first.
 	OnConnection(c *Context, player string, isConnected bool)
 	// OnTally handles the result of Context.Collect: the exact sum over the players of all partitions. After a panic it is retried.
 	OnTally(c *Context, request TallyRequest, t Tally, missing Uncounted)

@@ -89,6 +89,9 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 
 // socketOpenedAtMS returns when the socket of a Hello or Seen was opened, or a little later, in the unit of session.openedAtMS.
 func (p *Entity) socketOpenedAtMS(now time.Time, e *envelope.Envelope) int64 {
+	if e.Kind == envelope.Seen && e.Received != 0 { // the time in a queue must not make the socket look newer
+		return int64(e.Received) - e.Age.Milliseconds()
+	}
 	return p.deps.Clock.Of(now).Add(-e.Age).UnixMilli()
 }
 

@@ -222,7 +222,6 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 
 	r.settlePendingInputs(w)
 	r.detachSocketFromStream(m)
-	wasAway := m.isAway
 	m.node = request.Node
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
@@ -252,9 +251,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	r.putMemberSection(m)
 	r.attachSocketToStream(m.name, replay, 0)
 	r.Outbox.Route(&reply)
-	if wasAway && r.game.Caps.WatchesConnections {
-		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.OnConnection(c, m.name, true) })
-	}
+	r.announceConnection(w, m)
 }
 
 // mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the reply to join. The push "state" has the same content

@@ -147,7 +147,7 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	r.TableChanged(w)
 	r.applyTableToClock(w)
 	if hasLostSockets {
-		r.announceLostSockets(w)
+		r.announceConnections(w)
 	}
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.rollCall.handleTable(w.Now(), alive)

@@ -41,8 +41,7 @@ var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
 // send tells each of the chosen nodes which of its sockets belong to members, in pages sorted by name.
 func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) { rc.sendPages(includesNode, false) }
 
-// sendPages returns to how many nodes it has sent pages.
-func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit bool) (nodes int) {
+func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit bool) {
 	r := rc.room
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range r.members.order {
@@ -68,7 +67,12 @@ func (rc *rollCall) sendPages(includesNode func(envelope.NodeID) bool, isAudit b
 			r.Outbox.ToNode(n, r.relayMessageBuilderAfterFlush().RollCall(n, &roll))
 		}
 	}
-	return len(byNode)
+
+	for n := range r.socketsByGateway.Keys() {
+		if includesNode(n) && byNode[n] == nil { // all its members are away
+			rc.sendEmpty(n)
+		}
+	}
 }
 
 // sendEmpty tells a node that none of its sockets belongs to a member.
@@ -219,10 +223,14 @@ func (rc *rollCall) awaitAbsent(now time.Time) {
 func (rc *rollCall) queryAbsent(now time.Time) {
 	rc.absent.Stop()
 	for _, m := range rc.room.members.order {
-		if m != nil && !m.hasSocket() {
-			rc.query(m)
-			rc.awaitAbsent(now)
+		if m == nil || m.hasSocket() {
+			continue
 		}
+		if !m.isNewlyAway || m.conn == 0 { // the others usually leave by themselves, and a crowd of them would keep the room busy
+			rc.query(m)
+		}
+		m.isNewlyAway = false
+		rc.awaitAbsent(now)
 	}
 }
 

@@ -29,7 +29,9 @@ type member struct {
 	index           int    // in roster.order
 	seq             uint64 // counts up; the order in which members joined
 	isAttached      bool   // the relay of node gives it the stream
-	isAway          bool   // the member has no open socket, and a game that watches connections was told so
+	isAway          bool   // the room has heard that the member's socket is closed, or has dropped it
+	isAwayForGame   bool   // isAway, as far as the game has been told
+	isNewlyAway     bool   // it has gone away since the last rollCall.queryAbsent
 	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
 	size            int  // bytes of the member's state

@@ -90,7 +90,7 @@ func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	b = wire.AppendUint(b, m.seq)
 	b = wire.AppendUint(b, m.joinRef)
 	var flags uint64
-	if m.isAway {
+	if m.isAwayForGame { // if the game is behind, the audit repairs that for the next owner
 		flags |= memberAway
 	}
 	if m.hasMissed {
@@ -158,6 +158,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 
 	flags, _ := c.Uint()
 	m.isAway = flags&memberAway != 0
+	m.isAwayForGame = m.isAway
 	m.hasMissed = flags&memberMissed != 0
 	m.gotTargetedPush = flags&memberGotTargetedPush != 0
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -111,7 +113,12 @@ var denGame = game.Game{Name: "den", Room: game.RoomOf(
 		return nil
 	}),
 	game.OnLeave(func(d *den, c *game.RoomContext) { delete(d.Online, c.Player()) }),
-	game.OnConnection(func(d *den, c *game.RoomContext, isConnected bool) { d.Online[c.Player()] = isConnected }),
+	game.OnConnection(func(d *den, c *game.RoomContext, isConnected bool) {
+		if strings.HasPrefix(c.Player(), "cursed") {
+			panic("a bug in OnConnection")
+		}
+		d.Online[c.Player()] = isConnected
+	}),
 	game.On("remove", func(d *den, c *game.RoomContext, in whom) (game.None, error) {
 		delete(d.Online, in.Player)
 		c.Remove(in.Player)
@@ -417,6 +424,29 @@ func TestSimAudit_ChecksNothingWithoutLoss(t *testing.T) {
 		w.run(agreementTime, nil)
 		if count := w.messages[envelope.AuditCheck]; count > 0 {
 			w.fail("closed apps and a failover have caused %d checks, want 0", count)
+		}
+	})
+}
+
+// Five panics put the room into quarantine, in which Ann resumes. The audit must not repeat them, and must tell the game about Ann.
+func TestSimAudit_PanicInOnConnection(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		s := w.startDen(3, 0)
+		w.expectsDeadLetters = true
+		var cursed []*phone
+		for i := range actor.MaxPanics {
+			cursed = append(cursed, w.addListener(fmt.Sprint("cursed", i), "den:0", s.gateway).phone)
+		}
+		w.callAll("join", nil, cursed...)
+		s.ann.disconnect(300 * time.Millisecond)
+		w.run(100*time.Millisecond, nil)
+		for _, p := range cursed {
+			p.leave(false)
+		}
+
+		w.expectAgreement(s.ann)
+		if w.deadLetters != len(cursed) {
+			w.fail("OnConnection has panicked %d times, want %d", w.deadLetters, len(cursed))
 		}
 	})
 }

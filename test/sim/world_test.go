@@ -92,6 +92,7 @@ type world struct {
 	cleanups       []func()
 
 	expectsDeadLetters bool
+	deadLetters        int
 	durableDisks       int     // how many disks must have a durable change
 	conns              []*conn // the sockets that may be open
 
@@ -276,6 +277,7 @@ func (w *world) start(slot int) {
 }
 
 func (w *world) handleDeadLetter(l actor.DeadLetter) {
+	w.deadLetters++
 	if !w.expectsDeadLetters {
 		w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack)
 	}

@@ -223,6 +223,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	delete(r.absent, absentMember{topic: e.Topic, name: e.Member(), conn: e.Conn})
 	sink := r.relays.lookup(e.Conn)
 	if sink == nil {
+		r.closed.add(strings.Clone(e.Topic), strings.Clone(e.Member()), e.Conn)
 		return
 	}
 
