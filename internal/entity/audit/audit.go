@@ -202,7 +202,8 @@ func (a *Auditor) observe(view View, partition uint16, value uint64, result *Res
 // ReportPending reports the partitions whose audit is overdue in a round. It reports nothing while a node is missing or unhealthy, and
 // leaves out owners that have never sent a report, because they may run an older release.
 func (a *Auditor) ReportPending(round uint64, table *shard.Table, self shard.NodeID, report func(pending.Work)) {
-	if table.IsCutOff || !table.Has(self) || len(table.Missing) > 0 || slices.ContainsFunc(table.Members, isAiling) {
+	isHealthy := !table.IsCutOff && len(table.Missing) == 0 && !slices.ContainsFunc(table.Members, isAiling)
+	if !isHealthy || !table.Has(self) {
 		return
 	}
 
