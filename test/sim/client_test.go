@@ -363,7 +363,8 @@ func (c *client) judgeBalance(o *call, balance int64) {
 		least++
 		c.deposits++
 	}
-	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.ServesWhenCutOff && c.w.hasForkSince(o.made))
+	wasGuessed := c.w.guesses.overlap(span{from: o.made, until: c.w.now()})
+	mayBeStale := o.event == "balance" && (wasGuessed || c.w.cfg.ServesWhenCutOff && c.w.hasForkSince(o.made))
 	if balance%transferred < least && !mayBeStale {
 		c.w.fail("%s: %s (ref %d) shows %d deposits, want at least the %d acknowledged", c.name, o.event, o.ref, balance%transferred, least)
 	}

@@ -53,6 +53,10 @@ func (w *world) watchForks() {
 		f.add(now, now)
 	}
 
+	if w.resets {
+		w.guesses.add(now, now)
+	}
+
 	if !slices.ContainsFunc(w.slots, (*node).canPersistLobby) || slices.ContainsFunc(w.disks, (*disk).isImpaired) {
 		f.healthyFrom = now
 	} else if now-f.healthyFrom > persistTime {

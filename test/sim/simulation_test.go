@@ -344,7 +344,6 @@ func (w *world) do(line string) {
 		at(1).wakes = w.now() + d
 	case "split", "reset":
 		w.resets = words[0] == "reset"
-		w.guesses = w.guesses || w.resets
 		side := func(slot int) int {
 			return strings.Count(words[1][:1+strings.IndexByte(words[1], byte('1'+slot))], "|")
 		}

@@ -55,7 +55,7 @@ type world struct {
 	sessionTTL  time.Duration
 	slow        time.Duration // the longest delay of a link
 	forks       forks
-	guesses     bool     // a live node may have been declared dead, which allows stale reads
+	guesses     forks    // when a live node may have been declared dead, which allows stale reads
 	hasOutages  bool     // a fault other than a graceful stop was injected, so an entity may be unreachable for long
 	letters     sync.Map // the names of the calls whose task "mail" has run
 	database    *storetest.Memory
