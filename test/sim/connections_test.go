@@ -489,7 +489,8 @@ func TestSimConnections(t *testing.T) {
 		r := w.rnd
 		w.hasAudit = true
 		w.slow = step << r.IntN(4)
-		nodes, menu := 3+r.IntN(3), []string{"kill A", "kill A dark", "drain A", "move A", "pause", "pause", "lose A B", "clog A", "split", "mend"}
+		nodes := 3 + r.IntN(3)
+		menu := []string{"kill A", "kill A dark", "drain A", "move A", "pause", "pause", "lose A B", "clog A", "split", "mend"}
 		losesHolders := r.IntN(3) == 0
 		if losesHolders {
 			nodes, menu = 5, []string{"move A", "lose A B", "clog A", "mend"}

@@ -58,8 +58,9 @@ func TestSimPartition_HidesRejectionOfRetry(t *testing.T) {
 		topic, enablingEvent, event string
 		enabling, payload           arguments
 	}{
-		"player": {topic: "bank:", enablingEvent: "deposit", enabling: arguments{"amount": 1}, event: "withdraw", payload: arguments{"amount": 1}},
-		"room":   {topic: lobby, enablingEvent: "join", event: "say", payload: arguments{"text": "hello"}},
+		"player": {topic: "bank:", enablingEvent: "deposit", enabling: arguments{"amount": 1},
+			event: "withdraw", payload: arguments{"amount": 1}},
+		"room": {topic: lobby, enablingEvent: "join", event: "say", payload: arguments{"text": "hello"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			seeds(t, 1, 20, func(w *world) {
