@@ -19,8 +19,6 @@ type sendBacklog struct {
 	size      int           // number of bytes, plus markCost for each droppable or replaceable entry
 	droppable int           // number of droppable entries
 	latest    map[latestID]*queueEntry
-	// counts the write deadlines, see Conn.resetWriteDeadline. Entries with an older epoch were queued before the current deadline was set
-	deadlineEpoch uint32
 }
 
 // topicQueue is a list of entries that keep their order.
@@ -32,12 +30,11 @@ type topicQueue struct {
 
 // queueEntry is one push that may be dropped or replaced, or a run of bytes that must all be sent.
 type queueEntry struct {
-	queue         *topicQueue
-	prev, next    *queueEntry
-	bytes         []byte
-	id            latestID
-	deadlineEpoch uint32 // value of sendBacklog.deadlineEpoch when the entry was added
-	class         part.Class
+	queue      *topicQueue
+	prev, next *queueEntry
+	bytes      []byte
+	id         latestID
+	class      part.Class
 }
 
 // latestID identifies pushes that replace each other: only the newest stays queued.
@@ -68,6 +65,24 @@ func (q *sendBacklog) getOrCreateQueue(topic string) *topicQueue {
 	return q.topics[0]
 }
 
+// reliableBytes returns how many bytes of the common queue and of a topic's queue cannot be dropped or replaced.
+func (q *sendBacklog) reliableBytes(topic string) int {
+	bytes := q.common.reliableBytes()
+	if i := slices.IndexFunc(q.topics, func(tq *topicQueue) bool { return tq.topic == topic }); i >= 0 {
+		bytes += q.topics[i].reliableBytes()
+	}
+	return bytes
+}
+
+func (tq *topicQueue) reliableBytes() (bytes int) {
+	for entry := tq.head; entry != nil; entry = entry.next {
+		if entry.class == part.ClassKept {
+			bytes += len(entry.bytes)
+		}
+	}
+	return bytes
+}
+
 // rotateToNextQueue returns the topic queue whose turn it is. An empty topic queue is removed only at its turn. Otherwise a topic that
 // sends exactly as fast as the client reads would always be new, and always first.
 func (q *sendBacklog) rotateToNextQueue() *topicQueue {
@@ -90,7 +105,7 @@ func (q *sendBacklog) appendReliable(tq *topicQueue, b []byte) {
 		q.size += len(b)
 		return
 	}
-	q.linkAtTail(tq, &queueEntry{bytes: append([]byte(nil), b...), deadlineEpoch: q.deadlineEpoch})
+	q.linkAtTail(tq, &queueEntry{bytes: append([]byte(nil), b...)})
 }
 
 // appendDroppableOrReplaceable appends a push that may be dropped or replaced, as m says. The queue must have no other push with the same
@@ -102,7 +117,6 @@ func (q *sendBacklog) appendDroppableOrReplaceable(tq *topicQueue, reuse *queueE
 
 	reuse.bytes = append(reuse.bytes[:0], b...)
 	reuse.class = m.Class
-	reuse.deadlineEpoch = q.deadlineEpoch
 
 	if m.Class == part.ClassDroppable {
 		q.droppable++
@@ -129,9 +143,8 @@ func (q *sendBacklog) linkAtTail(tq *topicQueue, entry *queueEntry) {
 	q.size += entry.accountedBytes()
 }
 
-// removeEntry removes an entry and joins its neighbours if possible. bytesUnderDeadline is its size if it was waiting when the current
-// deadline was set, otherwise 0.
-func (q *sendBacklog) removeEntry(entry *queueEntry) (bytesUnderDeadline int) {
+// removeEntry removes an entry and joins its neighbours if possible.
+func (q *sendBacklog) removeEntry(entry *queueEntry) {
 	tq := entry.queue
 	tq.size -= entry.accountedBytes()
 	q.size -= entry.accountedBytes()
@@ -169,27 +182,21 @@ func (q *sendBacklog) removeEntry(entry *queueEntry) (bytesUnderDeadline int) {
 			prev.next.prev = prev
 		}
 	}
-
-	if entry.deadlineEpoch != q.deadlineEpoch {
-		bytesUnderDeadline = entry.accountedBytes()
-	}
-	return bytesUnderDeadline
 }
 
-// removeDroppable removes all droppable entries. It returns their number, and the size of those that were waiting when the current deadline
-// was set.
-func (q *sendBacklog) removeDroppable() (removed, bytesUnderDeadline int) {
+// removeDroppable removes all droppable entries, and returns their number.
+func (q *sendBacklog) removeDroppable() (removed int) {
 	for _, tq := range append([]*topicQueue{&q.common}, q.topics...) {
 		for entry := tq.head; entry != nil && q.droppable > 0; {
 			next := entry.next
 			if entry.class == part.ClassDroppable {
-				bytesUnderDeadline += q.removeEntry(entry)
+				q.removeEntry(entry)
 				removed++
 			}
 			entry = next
 		}
 	}
-	return removed, bytesUnderDeadline
+	return removed
 }
 
 // discardQueuesOverOneChunk empties the topic queues that hold more than chunkSize bytes. Nothing may be added afterwards: the client would
@@ -202,10 +209,8 @@ func (q *sendBacklog) discardQueuesOverOneChunk() {
 	}
 }
 
-// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. overheadUnderDeadline is the
-// accounting overhead (markCost each) of the moved droppable or replaceable entries that were already queued when the current write
-// deadline was set.
-func (q *sendBacklog) popChunk(dst []byte) (chunk []byte, overheadUnderDeadline int) {
+// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry.
+func (q *sendBacklog) popChunk(dst []byte) []byte {
 	tq := q.rotateToNextQueue()
 	for entry := tq.head; entry != nil && (len(dst) == 0 || len(dst)+len(entry.bytes) <= chunkSize); entry = tq.head {
 		if len(dst) == 0 && len(entry.bytes) > chunkSize/2 {
@@ -213,9 +218,7 @@ func (q *sendBacklog) popChunk(dst []byte) (chunk []byte, overheadUnderDeadline 
 		} else {
 			dst = append(dst, entry.bytes...)
 		}
-		if dueBytes := q.removeEntry(entry); dueBytes > 0 {
-			overheadUnderDeadline += dueBytes - len(entry.bytes)
-		}
+		q.removeEntry(entry)
 	}
-	return dst, overheadUnderDeadline
+	return dst
 }

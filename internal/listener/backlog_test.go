@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"gamed/internal/base/limit"
 	"gamed/internal/envelope"
@@ -18,8 +19,11 @@ import (
 // valve is a transport whose kernel buffer accepts a given number of bytes.
 type valve struct {
 	tape
-	room int
+	room       int
+	ackedBytes uint64
 }
+
+func (v *valve) queryTCPState() tcpState { return tcpState{ackedBytes: v.ackedBytes} }
 
 func (v *valve) write(b []byte) (int, error) {
 	n := min(len(b), v.room)
@@ -265,46 +269,48 @@ func TestSendQueue_RandomReads(t *testing.T) {
 	}
 }
 
-// The write deadline applies to the bytes that were queued when it was set, except for replaced or dropped pushes. Bytes that were
-// queued later have their own deadline.
-func TestWriteDeadline_CoversQueuedBytes(t *testing.T) {
-	c, v := stuck(t, 1<<16)
-	c.pushed(part.ClassLatest, "a", "n", 1)
-	c.pushed(part.ClassLatest, "a", "m", 2)
-	c.pushed(part.ClassDroppable, "a", "d", 3)
-	c.Send(numbered(2))
-	c.mu.Lock()
-	c.resetWriteDeadline()
-	by := c.sendQueue.deadline
-	left := len(c.sendQueue.writing) - c.sendQueue.sent + size("a", "m") + len(numbered(2))
-	c.mu.Unlock()
+func TestWriteDeadline_NeedsOnlyProgress(t *testing.T) {
+	for name, read := range map[string]func(c *Conn, v *valve, bytes int){
+		"the kernel takes bytes": func(c *Conn, v *valve, bytes int) {
+			v.room = bytes
+			c.flushSendQueue()
+		},
+		"the kernel is full, and the client acknowledges bytes": func(_ *Conn, v *valve, bytes int) { v.ackedBytes += uint64(bytes) },
+	} {
+		c, v := stuck(t, 256<<10)
+		c.Send(pushOf(100 << 10))
+		readFor := func(seconds, bytesPerSecond int) {
+			for range seconds {
+				c.srv.clock.skip(time.Second)
+				read(c, v, bytesPerSecond)
+				c.srv.enforceDeadlines(c, c.srv.clock.now())
+			}
+		}
 
-	c.pushed(part.ClassLatest, "a", "n", 4)
-	c.Send(pushOf(c.srv.opt.maxDroppableBytes())) // this drops the droppable push
-	c.srv.clock.skip(c.srv.opt.WriteTimeout / 2)
-	v.room = left - 1
-
-	if c.flushSendQueue() || c.sendQueue.deadline != by {
-		t.Fatal("the write deadline was reset with one byte still unsent")
-	}
-
-	v.room = 1
-	if c.flushSendQueue() || c.sendQueue.deadline <= by {
-		t.Fatal("the write deadline was not extended after its bytes were sent")
-	}
-	if at := c.srv.enforceDeadlines(c, by); at != c.sendQueue.deadline || c.isClosing() {
-		t.Fatalf("enforceDeadlines = %d, want %d and an open connection", at, c.sendQueue.deadline)
-	}
-
-	c.srv.enforceDeadlines(c, c.sendQueue.deadline)
-	if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
-		t.Fatal("the second write deadline did not close the connection as a slow consumer")
+		readFor(20, 4000)
+		if c.isClosing() {
+			t.Fatalf("%s: a client that reads 4 KB a second was closed", name)
+		}
+		readFor(5, 1)
+		if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
+			t.Fatalf("%s: a client that reads a byte a second is not closed as a slow consumer after 5 s", name)
+		}
 	}
 }
 
-// size returns the length of a push that pushed sends.
-func size(topic, key string) int {
-	return len(wire.AppendPush(nil, topic, 0, key, wire.AppendInt(nil, 1)))
+func TestIsBehind_CountsOnlyWhatDelaysTheTopic(t *testing.T) {
+	c, _ := stuck(t, 256<<10)
+	c.Interleave()
+	large := wire.AppendPush(nil, "world:a", 0, "sync", wire.AppendStr(nil, strings.Repeat("x", maxBytesAhead)))
+	c.Push(large, []envelope.Mark{{End: len(large), Class: part.ClassLatest, Topic: "world:a", Key: "feed"}})
+	if c.IsBehind("world:a") {
+		t.Error("IsBehind = true for a push that can be replaced")
+	}
+
+	c.Send(large)
+	if own, other := c.IsBehind("world:a"), c.IsBehind("world:b"); !own || other {
+		t.Errorf("IsBehind = %t, and %t for another topic, want true and false", own, other)
+	}
 }
 
 // checkCounters checks that the queue's counters agree with its content.

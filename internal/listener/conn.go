@@ -208,6 +208,23 @@ func (c *Conn) Interleave() {
 // IsBlocked reports whether bytes are queued for the client.
 func (c *Conn) IsBlocked() bool { return c.blocked.Load() }
 
+// maxBytesAhead is how much may wait in front of a topic's next push before the client counts as behind. It is enough to keep the link busy
+// until the room has learned that the client is ready for more.
+const maxBytesAhead = 3 * chunkSize
+
+// IsBehind reports whether a topic should wait before it sends more of a large view. Pushes that can be dropped or replaced do not count,
+// nor do other topics after Interleave: they may keep the link busy for ever.
+func (c *Conn) IsBehind(topic string) bool {
+	if !c.blocked.Load() {
+		return false
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	o := c.sendQueue
+	return o != nil && len(o.writing)-o.sent+o.backlog.reliableBytes(topic) > maxBytesAhead
+}
+
 // Welcome sends the WELCOME frame, with the addresses of other nodes, and then everything that waited for it. Only the first call has an
 // effect, and only while the connection is open.
 func (c *Conn) Welcome(frame []byte) {

@@ -229,7 +229,7 @@ func (c *Conn) startFrameDeadline(in *readState) {
 	if c.partialSince.Load() == 0 {
 		c.partialSince.Store(in.now)
 		if phase(c.phase.Load()) == phaseLive {
-			c.srv.clock.scheduleCheck(c, in.now+int64(c.srv.opt.FrameTimeout))
+			c.srv.clock.scheduleCheck(c, in.now+int64(min(uploadPulseInterval, c.srv.opt.FrameTimeout)))
 		}
 	}
 }

@@ -94,7 +94,7 @@ type Options struct {
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included, without the time in the node's queues
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
 	Heartbeat      time.Duration // after this idle time the server sends PING; after twice as long it closes the connection
-	WriteTimeout   time.Duration // how long bytes may wait in the send queue
+	WriteTimeout   time.Duration // how long the send queue may make no progress
 	IdleWord       time.Duration // idle timeout for clients that type text commands (word mode)
 	FrameTimeout   time.Duration // from the first byte of a frame to its last
 

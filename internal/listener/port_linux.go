@@ -112,7 +112,7 @@ func queryTCPState(fd int) tcpState {
 		return tcpState{}
 	}
 	return tcpState{hasPeerClosed: info.State != unix.BPF_TCP_ESTABLISHED, isGone: info.State == unix.BPF_TCP_CLOSE,
-		silence: time.Duration(info.Last_data_recv) * time.Millisecond, unsentBytes: int(info.Notsent_bytes)}
+		silence: time.Duration(info.Last_data_recv) * time.Millisecond, unsentBytes: int(info.Notsent_bytes), ackedBytes: info.Bytes_acked}
 }
 
 func discardUnsentOnClose(fd int) {

@@ -16,6 +16,9 @@ const (
 	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another node would not be faster. It is
 	// repeated until WELCOME: clients that gave up and logged in again would keep a busy cluster working for sockets that are closed.
 	loginPulseDelay = 500 * time.Millisecond
+	// On a slow uplink a large call takes seconds, and the client's PING waits behind it. Without a PULSE the client would take the node
+	// for dead, and begin the same upload again on another connection.
+	uploadPulseInterval = time.Second
 )
 
 var (
@@ -95,6 +98,26 @@ func (c *Conn) sendPulseIfDue() (nextCheck int64) {
 		c.writePulse(noPulseFrame)
 	}
 	return c.nextPulseAt(now)
+}
+
+// pulseDuringUpload sends a PULSE in each uploadPulseInterval while a frame of the client is incomplete. It returns when to call it again.
+func (c *Conn) pulseDuringUpload(partialSince, now int64) (nextCheck int64) {
+	if due := partialSince + int64(uploadPulseInterval); now < due {
+		return due
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	isDue := c.currentTick()-c.pulse.writtenTick >= uint16(uploadPulseInterval/tick)
+	switch {
+	case !isDue || c.pulse.mode == pulseUnwanted || c.isClosing():
+	case c.pulse.isPromised():
+		c.writePulse(pulseFrame)
+	default:
+		c.writePulse(noPulseFrame)
+	}
+	return now + int64(uploadPulseInterval)
 }
 
 // nextPulseAt returns when a promised PULSE is due, unless something else is written first. c.mu is held.

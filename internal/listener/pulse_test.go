@@ -28,6 +28,25 @@ func (p *peer) expectPulse(wantMS int64) {
 	}
 }
 
+func TestHeartbeat_SentWhileACallArrivesSlowly(t *testing.T) {
+	firstTransportOnly(t)
+	plainOnly(t)
+	t.Parallel()
+	s := start(t, newEcho(), nil)
+	p := dial(t, s)
+	p.send(wire.AppendHello(nil, wire.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.frame()
+
+	frame := call(1, "a long call")
+	for i := range 3 {
+		p.sendAndAwaitRead(s, frame[i:i+1])
+		s.clock.advance(uploadPulseInterval + 2*tick)
+		p.expectPulse(0)
+	}
+	p.send(frame[3:])
+	p.expectReply(1, "a long call")
+}
+
 func TestHeartbeat_SentOnlyWhenIdle(t *testing.T) {
 	firstTransportOnly(t)
 	plainOnly(t)

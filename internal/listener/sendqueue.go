@@ -148,7 +148,7 @@ func (c *Conn) enqueueReplaceOrDrop(tq *topicQueue, b []byte, mark *envelope.Mar
 	case part.ClassLatest:
 		entry = o.backlog.latest[latestID{mark.Topic, mark.Key}]
 		if entry != nil {
-			o.dueBytes -= o.backlog.removeEntry(entry)
+			o.backlog.removeEntry(entry)
 			c.srv.metrics.dropped[dropConflated].Inc()
 		}
 		if !c.makeRoomOrClose(tq, n) {
@@ -172,9 +172,7 @@ func (c *Conn) enqueueReplaceOrDrop(tq *topicQueue, b []byte, mark *envelope.Mar
 // evictDroppableToFit drops all droppable pushes if newBytes more would exceed maxDroppableBytes. c.mu is held.
 func (c *Conn) evictDroppableToFit(newBytes int) {
 	if o := c.sendQueue; o.backlog.droppable > 0 && c.queuedBytes()+newBytes > c.srv.opt.maxDroppableBytes() {
-		dropped, dueBytes := o.backlog.removeDroppable()
-		o.dueBytes -= dueBytes
-		c.srv.metrics.dropped[dropDroppable].Add(float64(dropped))
+		c.srv.metrics.dropped[dropDroppable].Add(float64(o.backlog.removeDroppable()))
 	}
 }
 
@@ -226,9 +224,8 @@ type sendQueue struct {
 	backlog          sendBacklog // what is written after them
 	final            []byte      // GOAWAY and the Close frame, which are written after all topic queues
 	needsCloseNotify bool        // end the TLS stream after everything else
-	dueBytes         int         // this many queued bytes must be written by the deadline; otherwise the client is too slow
-	deadline         int64       // for dueBytes, on the server's clock
-	chargedBytes     int         // what the queue counts for in Server.queueMemory
+	progress         writeProgress
+	chargedBytes     int // what the queue counts for in Server.queueMemory
 
 	drained chan struct{} // if set, it is closed when nothing waits any more
 }
@@ -250,16 +247,8 @@ func (c *Conn) queueUnsentUntilWritable(unsent []byte) {
 	c.sendQueue.sent = 0
 	c.blocked.Store(true)
 	c.srv.metrics.blocked.Inc()
-	c.resetWriteDeadline()
+	c.startWriteDeadline()
 	c.transport.flushWhenWritable()
-}
-
-// resetWriteDeadline sets a new deadline: everything that is queued now must be written within WriteTimeout. c.mu is held.
-func (c *Conn) resetWriteDeadline() {
-	c.sendQueue.backlog.deadlineEpoch++
-	c.sendQueue.dueBytes = c.queuedBytes()
-	c.sendQueue.deadline = c.srv.clock.now() + int64(c.srv.opt.WriteTimeout)
-	c.srv.clock.scheduleCheck(c, c.sendQueue.deadline)
 }
 
 // clearBlockedSendQueue stops waiting for the kernel and drops what is left. c.mu is held.
@@ -298,13 +287,10 @@ func (c *Conn) flushSendQueue() (isDone bool) {
 		}
 
 		o.sent += n
-		o.dueBytes -= n
+		o.progress.writtenBytes += n
 		switch {
 		case c.isClosing() && c.closeInfo.isAborted:
 		case o.sent < len(o.writing):
-			if o.dueBytes <= 0 && !c.isClosing() {
-				c.resetWriteDeadline()
-			}
 			c.setChargedBytes(c.queuedBytes())
 			return false
 		case c.refillWriteBuffer():
@@ -326,8 +312,7 @@ func (c *Conn) refillWriteBuffer() (hasMore bool) {
 		o.writing = nil
 	}
 
-	b, dueOverhead := o.backlog.popChunk(o.writing[:0])
-	o.dueBytes -= dueOverhead
+	b := o.backlog.popChunk(o.writing[:0])
 	if len(b) == 0 {
 		b = o.final
 		o.final = nil
@@ -350,25 +335,4 @@ func (c *Conn) refillWriteBuffer() (hasMore bool) {
 	o.sent = 0
 	c.srv.metrics.bytesOut.Add(float64(len(b)))
 	return len(b) > 0
-}
-
-// enforceWriteDeadline checks the deadline of the send queue. If the client has been too slow, it closes the connection. Otherwise it
-// returns the deadline, or 0 if nothing waits.
-func (c *Conn) enforceWriteDeadline(now int64) (nextCheck int64) {
-	if !c.blocked.Load() {
-		return 0
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	switch {
-	case !c.blocked.Load() || c.isClosing():
-		return 0
-	case now < c.sendQueue.deadline:
-		return c.sendQueue.deadline
-	}
-
-	c.abortLocked(ReasonSlowConsumer)
-	return 0
 }

@@ -306,8 +306,9 @@ func (s *Server) pingOrCloseIfIdle(c *Conn, now, lastFrameAt int64) (nextCheck i
 	}
 
 	if since := c.partialSince.Load(); since > 0 {
-		return min(next, c.closeIfOverdue(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle,
+		next = min(next, c.closeIfOverdue(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle,
 			"timed out waiting for the rest of a frame"))
+		return min(next, c.pulseDuringUpload(since, now))
 	}
 	return next
 }

@@ -37,6 +37,7 @@ type tcpState struct {
 	isGone        bool          // the connection is gone altogether
 	silence       time.Duration // time since the client's last bytes arrived
 	unsentBytes   int           // bytes that the kernel has accepted but not sent yet
+	ackedBytes    uint64        // bytes that the client's machine has acknowledged
 }
 
 var (
