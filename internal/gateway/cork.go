@@ -21,6 +21,8 @@ type CorkedConn struct {
 	mu          sync.Mutex             // held while the fields below are written
 	held        atomic.Pointer[[]byte] // nil: none. It is cleared only after the write, so that other writers wait for mu
 	ownPushAtMS int64                  // in Unix milliseconds
+
+	isInterleaved atomic.Bool // the topics take turns in the send queue, so replies have to name theirs
 }
 
 const maxJoinedBytes = 16 << 10 // one TLS record. Longer writes are not worth a copy
@@ -84,6 +86,13 @@ func (c *CorkedConn) Push(frames []byte, marks []envelope.Mark) {
 	}
 	c.Uncork()
 	c.Conn.Push(frames, marks)
+}
+
+// Interleave implements Conn.
+func (c *CorkedConn) Interleave() {
+	if c.isInterleaved.CompareAndSwap(false, true) {
+		c.Conn.Interleave()
+	}
 }
 
 // Goaway implements Conn.

@@ -41,6 +41,7 @@ type Conn interface {
 	HungUp() bool
 	Silence() time.Duration
 	IsBlocked() bool
+	IsBehind(topic string) bool
 	Interleave()
 	SetInPlay(isInPlay bool)
 	Welcome(frame []byte)
@@ -87,7 +88,6 @@ type socket struct {
 	hasEnded        bool
 	hasBacklog      bool          // hello or a call has to be sent, and new calls wait behind it
 	wasSentAway     bool          // GoawayAll has disconnected it
-	isInterleaved   bool          // the topics take turns in the connection's send queue
 	isInPlay        bool          // the client must detect within seconds that this node has stopped responding
 	hello           *pendingHello // nil once HELLO has been answered
 	check           *socketCheck  // nil unless one awaits its reply
@@ -295,8 +295,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			frames, hasGap = sock.own.dropDuplicateAndEarlyPushes(frames)
 		}
 
-		if e.Flags.Has(envelope.FlagInterleave) && !sock.isInterleaved {
-			sock.isInterleaved = true
+		if e.Flags.Has(envelope.FlagInterleave) {
 			sock.conn.Interleave()
 		}
 
@@ -306,7 +305,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			sock.setInPlay(e.Flags.Has(envelope.FlagInPlay))
 		}
 
-		if sock.isInterleaved && sock.conn.IsBlocked() {
+		if sock.conn.isInterleaved.Load() && sock.conn.IsBlocked() {
 			frames = sock.sendRepliesTaggedWithTopic(frames)
 		} else if frames = sock.calls.closeAnsweredCalls(frames); len(frames) > 0 {
 			sock.conn.Send(frames)

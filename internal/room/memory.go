@@ -46,8 +46,10 @@ func (r *Entity) chargeSender(e *envelope.Envelope) {
 	}
 }
 
-// CountMemory adds the room's memory to census, divided among the players who have written to the room.
+// CountMemory adds the room's memory to census, divided among the players who have written to the room. Views that wait
+// for slow members are charged to those.
 func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
+	r.countTransfers(census)
 	if r.writers == nil || r.game == nil {
 		return
 	}

@@ -12,7 +12,9 @@ import (
 func (r *Entity) ReportPending(now time.Time, report func(pending.Work)) {
 	r.Runtime.ReportPending(now, report)
 	for _, account := range r.receipts.relays {
-		report(pending.Work{Kind: pending.Push, Key: r.Key, To: "node " + account.node.Name, Head: max(account.first-1, account.answered)})
+		if !account.isConfirmed() { // otherwise only a view waits, for a slow client
+			report(pending.Work{Kind: pending.Push, Key: r.Key, To: "node " + account.node.Name, Head: max(account.first-1, account.answered)})
+		}
 	}
 	if repairs := r.receipts.repairs; len(repairs) > 0 {
 		report(pending.Work{Kind: pending.Push, Key: r.Key, To: envelope.PlayerPrefix + repairs[0].name,

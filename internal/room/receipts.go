@@ -37,9 +37,20 @@ type relayAccount struct {
 	members  []*member
 	toAll    stream.Range // in which the unconfirmed broadcasts are
 	askAt    resend.Timer
+
+	transfers []*viewTransfer // each waits for a receipt
 }
 
-func (a *relayAccount) isEmpty() bool { return len(a.members) == 0 && a.toAll == stream.Range{} }
+func (a *relayAccount) isConfirmed() bool { return len(a.members) == 0 && a.toAll == stream.Range{} }
+
+func (a *relayAccount) isEmpty() bool { return a.isConfirmed() && len(a.transfers) == 0 }
+
+// pollAfter makes sure that a receipt is requested within a delay. If one is on its way, that one decides about the next.
+func (a *relayAccount) pollAfter(now time.Time, delay time.Duration) {
+	if !a.askAt.IsInFlight() {
+		a.askAt.SetIfEarlier(now.Add(delay))
+	}
+}
 
 // unconfirmedPushes is the range of numbers in which a member's unconfirmed pushes are. The zero value has none.
 type unconfirmedPushes struct {
@@ -88,7 +99,7 @@ func (rs *receipts) accountOf(node envelope.NodeID) *relayAccount {
 }
 
 // confirm handles a relay's receipt. Pushes that were sent after the request stay unconfirmed.
-func (rs *receipts) confirm(receipt *stream.Receipt) {
+func (rs *receipts) confirm(now time.Time, receipt *stream.Receipt) {
 	account := rs.accountOf(receipt.Node)
 	if account == nil || receipt.Asked < account.first || receipt.Asked > account.last {
 		return
@@ -117,6 +128,7 @@ func (rs *receipts) confirm(receipt *stream.Receipt) {
 		}
 	}
 	account.askAt.Stop()
+	rs.room.continueTransfers(now, account, receipt)
 	rs.prune(account)
 }
 
@@ -132,6 +144,7 @@ func (rs *receipts) prune(account *relayAccount) {
 	for _, m := range account.members {
 		m.unconfirmed.account = account
 	}
+	account.transfers = slices.DeleteFunc(account.transfers, (*viewTransfer).isOver)
 
 	if account.isEmpty() {
 		rs.forget(account.node)

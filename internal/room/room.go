@@ -144,7 +144,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Resend:
 		envelope.Open(e, func(m *stream.Resend) { r.resendPushesToRelay(w, m.Node, m.After) })
 	case envelope.Receipt:
-		envelope.Open(e, r.receipts.confirm)
+		envelope.Open(e, func(m *stream.Receipt) { r.receipts.confirm(w.Now(), m) })
 	case envelope.Resume:
 		envelope.Open(e, func(m *membership.Resume) { r.handleResume(w, e, m) })
 	case envelope.Leave:
@@ -263,9 +263,6 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.rollCall.schedule(w.Now(), w)
 	r.receipts.schedule(w.Now(), w)
 	r.collector.schedule(w)
-	for _, t := range r.views.transfers {
-		w.WakeAt(t.nextAt)
-	}
 	if !r.commitAt.IsZero() {
 		w.WakeAt(r.commitAt)
 	}

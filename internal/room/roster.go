@@ -38,9 +38,9 @@ type member struct {
 	gotTargetedPush bool // the member was sent a push outside the stream. Such a push is not replayed, so a resume ends with "state"
 	needsRepair     bool // it is in receipts.repairs
 	unconfirmed     unconfirmedPushes
-	view            *delta.View // the client's view once transfer is complete; nil: unknown
-	transfer        *viewTransfer
-	joinRef         uint64 // of the client's join that began the membership; 0: there was none
+	view            *delta.View   // the client's view once transfer is complete; nil: unknown
+	transfer        *viewTransfer // nil: no part of a view waits in the room
+	joinRef         uint64        // of the client's join that began the membership; 0: there was none
 }
 
 // attendance says whether a member's client is present, as far as the play clock knows. It is not persisted: the room's next owner assumes

@@ -26,22 +26,7 @@ type viewSync struct {
 	needState    []*member     // they may have missed a push outside the stream, and get "state"
 	interval     time.Duration // the shortest time between two ticks that send the synchronized state
 	tickSentAt   time.Time     // when the views of a tick were last sent
-	transfers    []*viewTransfer
 }
-
-// viewTransfer is the pushes that bring some members from one view to the next. The members get no other view update until it is complete.
-type viewTransfer struct {
-	members []*member
-	chunks  [][]byte  // the unsent chunks
-	nextAt  time.Time // when to send more
-}
-
-// A large view is sent in chunks. In one piece it would overflow the socket's send queue, and the client would be closed as a slow
-// consumer.
-const (
-	transferStepBytes    = 32 << 10
-	transferStepInterval = 25 * time.Millisecond
-)
 
 // markViewsDirtyIfChanged records that a handler may have changed views.
 func (r *Entity) markViewsDirtyIfChanged(now time.Time, out *part.Outcome) {
@@ -101,12 +86,6 @@ func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Reply {
 // sendDueViews sends everything that is due. If the game fails to compute a view, the members keep the old one until the next change.
 func (r *Entity) sendDueViews(w *shard.Worker) {
 	v := &r.views
-	v.transfers = slices.DeleteFunc(v.transfers, func(t *viewTransfer) bool {
-		isDone := !t.nextAt.After(w.Now()) && r.sendNextViewChunks(w.Now(), t)
-		v.hasChanged = v.hasChanged || isDone
-		return isDone
-	})
-
 	isDue := v.hasChanged || len(v.needFullView)+len(v.needState) > 0
 	if !isDue {
 		return
@@ -220,20 +199,12 @@ func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView f
 	}
 
 	for _, change := range changes {
-		list := receivers[change]
-		chunks, err := r.local.differ.Diff(change.old, change.current)
+		diff, err := r.findOrComputeDiff(change)
 		if err != nil {
 			r.reportViewError(w, err)
 			continue
 		}
-		t := &viewTransfer{members: list, chunks: chunks}
-		for _, m := range list {
-			m.view = change.current
-			m.transfer = t
-		}
-		if !r.sendNextViewChunks(w.Now(), t) {
-			r.views.transfers = append(r.views.transfers, t)
-		}
+		r.beginTransfers(w.Now(), diff, receivers[change])
 	}
 }
 
@@ -248,27 +219,4 @@ func internView(known map[uint32]*delta.View, b []byte, old *delta.View) *delta.
 	}
 	known[version] = &delta.View{Bytes: bytes.Clone(b), Version: version}
 	return known[version]
-}
-
-// sendNextViewChunks sends the next chunks of a transfer, and reports whether it is over.
-func (r *Entity) sendNextViewChunks(now time.Time, t *viewTransfer) (isDone bool) {
-	t.members = slices.DeleteFunc(t.members, func(m *member) bool { return m.transfer != t || !m.isAttached })
-	to := splitIntoAudiences(t.members)
-	for sent := 0; len(t.chunks) > 0 && sent < transferStepBytes; t.chunks = t.chunks[1:] {
-		e := r.relayMessageBuilderAfterFlush().Announce(wire.AppendPush(nil, r.topic, 0, delta.Event, t.chunks[0]), "")
-		sent += len(e.Payload)
-		for _, a := range to {
-			e.SetReceivers(a.names)
-			r.receipts.send(a.node, &e, a.members...)
-		}
-	}
-
-	t.nextAt = now.Add(transferStepInterval)
-	if len(t.chunks) > 0 && len(t.members) > 0 {
-		return false
-	}
-	for _, m := range t.members {
-		m.transfer = nil
-	}
-	return true
 }

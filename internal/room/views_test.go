@@ -75,7 +75,9 @@ func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int
 	const ticks = 40
 	run(t, func(t *testing.T, r *rig) {
 		r.games["club"].Room = forRuntime(worldOf(count, isMap))
-		r.ok("ann", "join", nil)
+		relay := newPacedRelay(r)
+		relay.call("ann", "join")
+		relay.runFor(time.Second)
 		r.ok("ann", "start", nil)
 		time.Sleep(time.Second + time.Millisecond)
 		r.Drain()

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 )
 
@@ -25,6 +26,7 @@ var addedFields = []addedField{
 		}
 	}},
 	{name: "Standing.QuietAfter", fromEnvelope: inMessage(func(s *membership.Standing) { s.QuietAfter = 0 })},
+	{name: "Receipt.Behind", fromEnvelope: inMessage(func(r *stream.Receipt) { r.Behind = nil })},
 }
 
 // inMessage returns a function that edits the control messages of one kind.

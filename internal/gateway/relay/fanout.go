@@ -92,6 +92,9 @@ func (r *relayWorker) pushToNamedMembers(rl *topicRelay, e *envelope.Envelope) {
 	}
 	for name := range strings.SplitSeq(e.Receivers(), " ") {
 		if sub := rl.members[name]; sub != nil && name != e.Member() {
+			if e.Flags.Has(envelope.FlagPaced) {
+				rl.paced.add(sub)
+			}
 			r.relays.pushes.Add(1)
 			sub.sendOrHold(e.Payload, marks)
 		}

@@ -59,7 +59,12 @@ type socket struct {
 	away   *protocol.Code
 
 	corked atomic.Pointer[[]byte]
+
+	isInterleaved, isBehind atomic.Bool
 }
+
+func (s *socket) Interleave()          { s.isInterleaved.Store(true) }
+func (s *socket) IsBehind(string) bool { return s.isBehind.Load() }
 
 func (s *socket) Push(frames []byte, marks []envelope.Mark) {
 	s.Uncork()
@@ -457,6 +462,32 @@ func TestRelay_FullReportsLostPushWithoutOffset(t *testing.T) {
 		synctest.Wait()
 		if got := batch.receipt; got.Asked != e.Ref || !got.Received.Cover(1, 1000) || got.Received.Cover(1, 2000) {
 			t.Fatalf("receipt = %+v, want one for the pushes that fit into the mailbox", got)
+		}
+	})
+}
+
+func TestReceipt_ListsPacedMembersWhoAreBehind(t *testing.T) {
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		batch.attach("bob", 2, 0)
+		cat := batch.attach("cat", 3, 0)
+		ann.isBehind.Store(true)
+		cat.isBehind.Store(true)
+
+		e := stream.Source{Topic: topic}.Announce(wire.AppendPush(nil, topic, 0, "sync", nil), "")
+		e.SetReceivers("ann bob")
+		e.Flags = envelope.FlagPaced
+		batch.relays.Handle(&e)
+		for _, want := range [][]string{{"ann"}, nil} {
+			batch.relays.Handle(new(stream.Source{Topic: topic}.AskReceipt(1)))
+			synctest.Wait()
+			if got := batch.receipt.Behind; !slices.Equal(got, want) {
+				t.Errorf("Behind = %v, want %v", got, want)
+			}
+			ann.isBehind.Store(false)
+		}
+		if !ann.isInterleaved.Load() || cat.isInterleaved.Load() {
+			t.Error("want only the sockets of paced members interleaved")
 		}
 	})
 }

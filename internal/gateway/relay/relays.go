@@ -36,10 +36,12 @@ type Router interface {
 }
 
 // Sink is a member's connection. Push sends frames; those in marks may be dropped or replaced when the client does not read. Push must not
-// block, and must not retain frames or marks. For Cork and Uncork see gateway.CorkedConn.
+// block, and must not retain frames or marks. For Cork and Uncork see gateway.CorkedConn, and for Interleave and IsBehind listener.Conn.
 type Sink interface {
 	Cork(now time.Time, frames *[]byte) bool
 	Uncork()
+	Interleave()
+	IsBehind(topic string) bool
 	Push(frames []byte, marks []envelope.Mark)
 	Goaway(code protocol.Code, reason string, retryMS int64)
 }

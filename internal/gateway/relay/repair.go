@@ -25,6 +25,7 @@ func (r *relayWorker) sendReceipt(request *envelope.Envelope) {
 	if rl := r.topics[request.Topic]; rl != nil {
 		receipt.Received = rl.received
 		receipt.Unrepaired = slices.Sorted(maps.Keys(rl.unrepaired))
+		receipt.Behind = rl.paced.listBehind(rl.topic)
 	}
 	r.relays.sendToRoom(request.Topic, &receipt)
 }

@@ -44,7 +44,8 @@ type topicRelay struct {
 	term            uint64          // the term of the room's newest owner. Messages of an older owner are ignored
 	received        stream.Ranges   // the numbers of the targeted pushes, see stream.Receipt
 	unrepaired      map[string]bool // the members whose last repair has failed
-	isCorked        atomic.Bool     // sockets may hold a batch. That limits a topic to one copy and one timer
+	paced           pacedMembers
+	isCorked        atomic.Bool // sockets may hold a batch. That limits a topic to one copy and one timer
 	resendRequest   resend.Timer
 	members         map[string]*subscriber // by player
 	// The same members, roughly in order of arrival. That matches their sockets' layout in memory, so writing in this order is faster.
@@ -363,6 +364,7 @@ func (r *relayWorker) removeSubscriber(rl *topicRelay, sub *subscriber) {
 	rl.order = slices.Delete(rl.order, last, last+1)
 	delete(rl.members, sub.name)
 	delete(rl.unrepaired, sub.name)
+	delete(rl.paced, sub.name)
 	delete(r.holds, sub)
 }
 

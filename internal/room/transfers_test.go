@@ -1,0 +1,150 @@
+package room
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/base/budget"
+	"gamed/internal/base/pending"
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/wire"
+	"gamed/internal/wire/delta"
+)
+
+// pacedRelay plays the relay of a room with a large view.
+type pacedRelay struct {
+	*rig
+	behind   []string
+	mirrors  map[string]*delta.Mirror
+	bytes    map[string]int
+	receipts int
+	closed   []uint64 // connections
+}
+
+func newPacedRelay(r *rig) *pacedRelay {
+	return &pacedRelay{rig: r, mirrors: map[string]*delta.Mirror{}, bytes: map[string]int{}}
+}
+
+func runLargeWorld(t *testing.T, test func(t *testing.T, p *pacedRelay)) {
+	run(t, func(t *testing.T, r *rig) {
+		r.games["club"].Room = forRuntime(worldOf(10_000, false))
+		r.deps.Memory = budget.New(1 << 30)
+		test(t, newPacedRelay(r))
+	})
+}
+
+func (p *pacedRelay) call(player, event string) {
+	if p.mirrors[player] == nil {
+		p.mirrors[player] = &delta.Mirror{}
+	}
+	all, _ := p.ok(player, event, nil)
+	p.handle(all)
+}
+
+func (p *pacedRelay) handle(all []sent) {
+	for _, s := range all {
+		switch s.Kind {
+		case envelope.Push:
+			push, _ := wire.ParsePush(s.Payload[wire.LengthSize:])
+			for name := range strings.FieldsSeq(s.Receivers()) {
+				p.bytes[name] += len(s.Payload)
+				if _, err := p.mirrors[name].Take(push.Payload); err != nil {
+					p.t.Fatalf("%s: %v", name, err)
+				}
+			}
+		case envelope.AskReceipt:
+			p.receipts++
+			p.Post(*envelope.Pack(key, &stream.Receipt{Node: far, Asked: s.Ref, Received: stream.Ranges{{Last: s.Ref}}, Behind: p.behind}))
+		case envelope.Out:
+			p.closed = append(p.closed, s.Conn)
+		default:
+		}
+	}
+}
+
+func (p *pacedRelay) runFor(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		p.handle(p.Drain())
+	}
+}
+
+// tickOf returns the tick in a member's view, or -1 if the member has none.
+func (p *pacedRelay) tickOf(player string) int64 {
+	if !p.mirrors[player].HasView() {
+		return -1
+	}
+	view := game.Payload(p.mirrors[player].View()).Fields()
+	return view.Int("tick")
+}
+
+func TestTransfer_SlowMemberDelaysNoOther(t *testing.T) {
+	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
+		p.behind = []string{"ann"}
+		p.call("ann", "join")
+		p.call("bob", "join")
+		p.home(func(_ *shard.Worker, r *Entity) {
+			if r.members.byName["ann"].view != r.members.byName["bob"].view {
+				t.Error("the members do not share the view")
+			}
+		})
+
+		p.runFor(time.Second)
+		p.call("bob", "step")
+		if p.tickOf("bob") != 1 || p.bytes["ann"] > 2*transferStepBytes {
+			t.Fatalf("bob has tick %d and ann %d bytes, want 1 and one step", p.tickOf("bob"), p.bytes["ann"])
+		}
+
+		p.runFor(5 * time.Second)
+		p.receipts = 0
+		p.runFor(10 * time.Second)
+		if p.receipts > 11 {
+			t.Errorf("the room has asked for %d receipts in 10 s, want one a second", p.receipts)
+		}
+		p.home(func(w *shard.Worker, r *Entity) {
+			r.ReportPending(w.Now(), func(work pending.Work) { t.Errorf("a slow client causes pending work: %+v", work) })
+		})
+
+		p.behind = nil
+		p.runFor(2 * time.Second)
+		if got := p.tickOf("ann"); got != 1 {
+			t.Errorf("ann has tick %d after catching up, want 1", got)
+		}
+	})
+}
+
+// A relay of 0.4.0 never says that a member is behind.
+func TestTransfer_KeepsItsPaceWithoutBacklog(t *testing.T) {
+	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
+		p.call("ann", "join")
+		p.runFor(4*transferStepInterval - time.Millisecond)
+		if got := p.bytes["ann"]; got < 3*transferStepBytes || got > 4*transferStepBytes*3/2 || p.tickOf("ann") >= 0 {
+			t.Errorf("%d bytes were sent in four intervals, want about four steps", got)
+		}
+	})
+}
+
+func TestTransfer_SlowMemberIsClosedWhenMemoryIsShort(t *testing.T) {
+	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
+		p.behind = []string{"ann"}
+		p.call("ann", "join")
+		p.home(func(w *shard.Worker, r *Entity) {
+			var census budget.Census
+			r.countTransfers(&census)
+			if charged := p.deps.Memory.SetCensus(&census).InRooms; len(charged) != 1 || charged[0].Bytes < 400_000 {
+				t.Errorf("charged memory = %v, want the view and its pushes for ann", charged)
+			}
+		})
+
+		p.call("bob", "join")
+		p.deps.Memory.SetUsed(700 << 20)
+		p.runFor(time.Second)
+		if !slices.Equal(slices.Compact(p.closed), []uint64{connOf("ann")}) || p.tickOf("bob") != 0 {
+			t.Errorf("closed connections = %v, bob's tick = %d, want only ann's, and 0", p.closed, p.tickOf("bob"))
+		}
+	})
+}
