@@ -250,7 +250,7 @@ func (c *Client) handlePush(f *wire.Push) {
 		c.seenAtCutOff = c.seen.snapshot()
 	}
 	isDuplicate := !fresh && string(f.Event) != "state" // a push "state" may repeat the offset of the last push
-	if isDuplicate {
+	if isDuplicate && !c.seen.takeOvertaken(topic, f.Offset) {
 		c.stats.Duplicates++
 	} else if missing > 0 {
 		c.stats.Gaps++

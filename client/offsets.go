@@ -15,6 +15,8 @@ type topicOffsets map[string]*topicOffset
 type topicOffset struct {
 	topic string
 	seen  uint64
+	// The reply to a repeated join has overtaken the pushes after the first of these offsets, up to the second. Its state includes them.
+	overtakenAfter, overtakenUpTo uint64
 }
 
 // recordPushOffset checks a push against the topic's last offset. It returns the topic as a string without allocating, whether the push is
@@ -54,10 +56,24 @@ func (o topicOffsets) recordJoinOffset(topic string, offset, offsetAtSend uint64
 	}
 
 	if offset < offsetAtSend {
+		*st = topicOffset{topic: topic, seen: offset}
+	} else if offset > st.seen {
+		if st.overtakenUpTo < st.seen {
+			st.overtakenAfter = st.seen
+		}
+		st.overtakenUpTo = offset
 		st.seen = offset
-	} else {
-		st.seen = max(st.seen, offset)
 	}
+}
+
+// takeOvertaken reports whether an old push comes for the first time, after the reply to a join that includes it.
+func (o topicOffsets) takeOvertaken(topic string, offset uint64) bool {
+	st := o[topic]
+	if st == nil || offset <= st.overtakenAfter || offset > st.overtakenUpTo {
+		return false
+	}
+	st.overtakenAfter = offset
+	return true
 }
 
 func (o topicOffsets) lastOffset(topic string) uint64 {
