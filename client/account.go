@@ -92,7 +92,7 @@ func (c *Client) postAccount(ctx context.Context, action, ownField string, field
 	defer stop()
 
 	fields[ownField] = cmp.Or(c.opts.Name, c.Token())
-	if tokens := c.tokens(); tokens != nil {
+	if tokens := c.tokens(); tokens != nil && !c.hasGuestToken() {
 		if fields[ownField], err = tokens(ctx); err != nil {
 			return r, fmt.Errorf("client: %s: get a token: %w", action, err)
 		}

@@ -129,19 +129,24 @@ func (c *Client) parseAddress(addr string) (endpoint, error) {
 	return endpoint{Address: a, dialAddr: addr}, err
 }
 
-// dialTCPOrTLS connects to the host of u, with TLS if its scheme says so.
-func (c *Client) dialTCPOrTLS(ctx context.Context, u endpoint) (net.Conn, error) {
+// dialTCPOrTLS connects to the host of u, with TLS if its scheme says so. It fills in socket, which carries the bytes.
+func (c *Client) dialTCPOrTLS(ctx context.Context, u endpoint, socket *progressConn) (net.Conn, error) {
 	dialCtx, stop := context.WithTimeout(ctx, c.opts.ConnectTimeout)
 	defer stop()
 
 	conn, err := c.opts.Dialer(dialCtx, u.dialAddr)
-	if err != nil || !u.IsSecure() {
-		return conn, err
+	if err != nil {
+		return nil, err
+	}
+
+	*socket = progressConn{Conn: conn, writeTimeout: c.opts.WriteTimeout}
+	if !u.IsSecure() {
+		return socket, nil
 	}
 
 	config := cmp.Or(c.opts.TLS, &tls.Config{}).Clone()
 	config.ServerName = cmp.Or(config.ServerName, u.Hostname())
-	secure := tls.Client(conn, config)
+	secure := tls.Client(socket, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		conn.Close()
 		return nil, err
@@ -150,7 +155,7 @@ func (c *Client) dialTCPOrTLS(ctx context.Context, u endpoint) (net.Conn, error)
 }
 
 // dialTransport returns a connection that carries binary frames with their lengths.
-func (c *Client) dialTransport(addr string) (net.Conn, error) {
+func (c *Client) dialTransport(addr string, socket *progressConn) (net.Conn, error) {
 	u, err := c.parseAddress(addr)
 	if err != nil {
 		return nil, err
@@ -159,7 +164,7 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(c.attemptContext(), c.handshakeTimeout(addr))
 	defer stop()
 
-	conn, err := c.dialTCPOrTLS(ctx, u)
+	conn, err := c.dialTCPOrTLS(ctx, u, socket)
 	if err == nil && u.IsWebSocket() {
 		conn, err = wsclient.Upgrade(ctx, conn, &u.URL)
 	}
@@ -200,7 +205,9 @@ func (c *Client) post(ctx context.Context, addr, path, bearer string, content []
 		request.Header.Set("Authorization", "Bearer "+bearer)
 	}
 
-	dial := func(context.Context, string, string) (net.Conn, error) { return c.dialTCPOrTLS(ctx, u) }
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		return c.dialTCPOrTLS(ctx, u, new(progressConn))
+	}
 	answer, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return 0, nil, err

@@ -37,19 +37,21 @@ type Pending struct {
 	err    error
 
 	// The client's mutex guards the fields below.
-	topic, event      string
-	payload           []byte
-	origin            callOrigin
-	room              *room  // set for a join or leave
-	ref               uint64 // 0: never sent
-	offsetAtSend      uint64 // the topic's last seen offset when the call was sent
-	isSent            bool   // sent on the current connection, and awaiting its reply
-	isDone            bool   // the caller has a result. If the call is still queued, the server's reply is outstanding
-	isInBatch         bool   // a cast that a newer one does not replace, see beginCastBatch
-	refusal           *Error // the last retryable error
-	retryAt           time.Time
-	deadline          time.Time
-	stopDeadlineTimer func() // frees the timer of the deadline
+	topic, event     string
+	payload          []byte
+	origin           callOrigin
+	room             *room  // set for a join or leave
+	ref              uint64 // 0: never sent
+	offsetAtSend     uint64 // the topic's last seen offset when the call was sent
+	isSent           bool   // sent on the current connection, and awaiting its reply
+	isDone           bool   // the caller has a result. If the call is still queued, the server's reply is outstanding
+	isInBatch        bool   // a cast that a newer one does not replace, see beginCastBatch
+	refusal          *Error // the last retryable error
+	retryAt          time.Time
+	deadline         deadline
+	contextDeadline  time.Time // of the caller's context; zero: it has none
+	deadlineTimer    *time.Timer
+	stopContextWatch func() bool
 }
 
 // Wait blocks until the call completes, and returns what [Client.Call] would return.
@@ -183,23 +185,44 @@ func (c *Client) beginCastBatch() {
 
 // enqueueCall inserts a call into the queue and starts its deadline. The caller holds the mutex.
 func (c *Client) enqueueCall(ctx context.Context, call *Pending, index int) {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.CallTimeout)
-	stop := context.AfterFunc(ctx, func() { c.abandonCall(call, ctx.Err()) })
-	call.deadline, _ = ctx.Deadline()
-	call.stopDeadlineTimer = func() {
-		stop()
-		cancel()
-	}
+	now := time.Now()
+	call.deadline = newDeadline(now, c.opts.CallTimeout)
+	call.contextDeadline, _ = ctx.Deadline()
+	call.deadlineTimer = time.AfterFunc(call.deadline.untilNextCheck(now), func() { c.checkDeadline(call) })
+	call.stopContextWatch = context.AfterFunc(ctx, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.abandonCall(call, ctx.Err())
+	})
 	c.calls = slices.Insert(c.calls, index, call)
 	c.callbacks.adjustOpenCalls(1)
 }
 
-// abandonCall ends the caller's wait. A call that has been sent stays in the queue until the late reply arrives, because it still counts
-// towards the server's limit.
-func (c *Client) abandonCall(call *Pending, cause error) {
+// isExpired reports whether a call's time is over. The caller holds the mutex.
+func (p *Pending) isExpired(now time.Time) bool {
+	if p.ref == 0 {
+		return p.deadline.hasPassedOnAnyClock(now) || !p.contextDeadline.IsZero() && !now.Before(p.contextDeadline)
+	}
+	p.deadline.skipSuspension(now)
+	return !now.Before(p.deadline.at)
+}
+
+func (c *Client) checkDeadline(call *Pending) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	switch now := time.Now(); {
+	case call.isDone:
+	case call.isExpired(now):
+		c.abandonCall(call, context.DeadlineExceeded)
+	default:
+		call.deadlineTimer.Reset(call.deadline.untilNextCheck(now))
+	}
+}
+
+// abandonCall ends the caller's wait. A call that has been sent stays in the queue until the late reply arrives, because it still counts
+// towards the server's limit. The caller holds the mutex.
+func (c *Client) abandonCall(call *Pending, cause error) {
 	switch {
 	case call.isDone:
 		return
@@ -237,6 +260,7 @@ func (c *Client) sendQueuedCalls() {
 		call := c.calls[i]
 		switch {
 		case call.isSent || slices.Contains(heldTopics, call.topic):
+		case call.ref == 0 && call.origin != byCast && call.isExpired(now): // the process has just woken up, and its timer will fail it
 		case call.retryAt.After(now):
 			c.scheduleSendAt(call.retryAt)
 		case c.limiter.delay(now) > 0:
@@ -291,6 +315,7 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	case call.ref == 0:
 		c.ref++
 		call.ref = c.ref
+		call.deadline.checkedAt = now
 		call.offsetAtSend = c.seen.lastOffset(call.topic)
 	case call.refusal != nil:
 		c.stats.Retries++
@@ -357,7 +382,8 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	call.refusal = refusal
 	call.retryAt = now.Add(refusal.Retry + sched.Jitter(refusal.Retry/4+time.Millisecond))
 	mayRetry := refusal.HasRetry && refusal.Code != protocol.CodeInternal && !c.opts.NoRetry
-	if !mayRetry || call.isDone || !call.retryAt.Before(call.deadline) {
+	call.deadline.skipSuspension(now)
+	if !mayRetry || call.isDone || !call.retryAt.Before(earlierDeadline(call.deadline.at, call.contextDeadline)) {
 		c.dequeueAndCompleteCall(call, nil, refusal)
 	}
 }
@@ -391,7 +417,8 @@ func (c *Client) completeCall(call *Pending, answer []byte, err error) {
 	call.isDone = true
 	call.answer = answer
 	call.err = err
-	call.stopDeadlineTimer()
+	call.deadlineTimer.Stop()
+	call.stopContextWatch()
 	c.callbacks.adjustOpenCalls(-1)
 	close(call.done)
 

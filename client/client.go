@@ -33,12 +33,13 @@ type Client struct {
 
 	// Only the run goroutine uses these.
 	book              addressBook
-	expiredTokenError *GoawayError   // the GOAWAY expired_token, until Options.Tokens returns another token
-	wasInPlay         bool           // the last connection had PULSE heartbeats
-	wasSilent         bool           // the last connection's node stopped responding
-	silent            *silentLink    // that connection, while it is still open
-	timeouts          map[string]int // by address: the attempts since the last connection that timed out
-	silentAttempts    int            // consecutive connection attempts that hit firstFrameDeadline
+	networkCtx        context.Context // ends with ctx, or by Reconnect; connections and attempts end with it
+	expiredTokenError *GoawayError    // the GOAWAY expired_token, until Options.Tokens returns another token
+	wasInPlay         bool            // the last connection had PULSE heartbeats
+	wasSilent         bool            // the last connection's node stopped responding
+	silent            *silentLink     // that connection, while it is still open
+	timeouts          map[string]int  // by address: the attempts since the last connection that timed out
+	silentAttempts    int             // consecutive connection attempts that hit firstFrameDeadline
 
 	mu            sync.Mutex // guards the fields below; nothing blocks while holding it
 	link          *link      // the connection; nil between connections
@@ -56,6 +57,7 @@ type Client struct {
 	seen          topicOffsets
 	seenAtCutOff  map[string]uint64 // seen when the node said that it is cut off; nil: it has not. Later offsets are valid nowhere else
 	clock         serverClock
+	leaveNetwork  context.CancelCauseFunc // cancels networkCtx
 	stats         Stats
 	isClosing     bool  // Close was called
 	err           error // why the client ended
@@ -96,6 +98,7 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	c.sendTimer.Stop()
 	c.callbacks = callbackQueue{opts: &c.opts, space: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	c.networkCtx, c.leaveNetwork = context.WithCancelCause(c.ctx)
 	ctx, stop := context.WithTimeout(ctx, o.DialTimeout)
 	defer stop()
 
@@ -137,6 +140,28 @@ func (c *Client) Close() error {
 
 	<-c.done
 	return nil
+}
+
+var errReconnect = errors.New("the app has asked for a new connection")
+
+// Reconnect replaces the connection at once, and resumes the session. Call it when the device's network has changed. It does not block.
+func (c *Client) Reconnect() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.isClosing {
+		c.leaveNetwork(errReconnect)
+	}
+}
+
+// renewNetworkContext reports whether Reconnect was called, and prepares for the next call.
+func (c *Client) renewNetworkContext() (wasAsked bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.networkCtx.Err() == nil || c.ctx.Err() != nil {
+		return false
+	}
+	c.networkCtx, c.leaveNetwork = context.WithCancelCause(c.ctx)
+	return true
 }
 
 // Abort drops the connection without BYE and closes the client. To the server this looks like a crash of the client's process.

@@ -68,7 +68,14 @@ func (c *Client) run() error {
 func (c *Client) connectWithRetry(pause *reconnectDelay) (*link, error) {
 	c.timeouts = map[string]int{}
 	for skipLast := c.wasSilent; ; skipLast = false {
-		if c.attemptContext().Err() != nil {
+		if c.renewNetworkContext() {
+			if err := c.dropSilentLink(); err != nil {
+				return nil, err
+			}
+			pause.reset()
+			skipLast = false
+		}
+		if c.attemptContext().Err() != nil && (c.silent != nil || c.ctx.Err() != nil) {
 			if l, err := c.settleSilentLink(); l != nil || err != nil {
 				return l, err
 			}
@@ -129,13 +136,15 @@ func (c *Client) dialAndLogin(addr string) (*link, error) {
 	}
 
 	c.expiredTokenError = nil
-	conn, err := c.dialTransport(addr)
+	socket := new(progressConn)
+	conn, err := c.dialTransport(addr, socket)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
 
 	conn = &closeOnceConn{Conn: conn, close: sync.OnceValue(conn.Close)}
 	l := &link{conn: conn, addr: addr, connectedAt: time.Now(), heartbeat: defaultHeartbeat}
+	socket.onBytes = func() { c.noteBytes(l) }
 	if err := c.login(l, token); err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("log in at %s: %w", addr, err)
@@ -151,7 +160,7 @@ func (c *Client) login(l *link, token string) error {
 	if err := c.dropSilentLink(); err != nil {
 		return err
 	}
-	defer closeOnCancel(c.ctx, l.conn)()
+	defer closeOnCancel(c.networkCtx, l.conn)()
 
 	welcomeBy := time.Now().Add(c.helloTimeout(l.addr))
 	_ = l.conn.SetDeadline(welcomeBy)
@@ -207,11 +216,22 @@ func (c *Client) fetchToken(addr string) (string, error) {
 	ctx, stop := context.WithTimeout(c.attemptContext(), c.opts.HelloTimeout)
 	defer stop()
 
-	switch {
-	case c.opts.Guest && c.Token() == "":
+	token, err := c.ownToken(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	isExpiredGuest := c.expiredTokenError != nil && token == c.Token() && c.hasGuestToken()
+	if c.opts.Guest && c.Stats().Connects == 0 && (token == "" || isExpiredGuest) {
 		return c.fetchGuestToken(ctx, addr, "")
-	case c.tokens() == nil:
-		return c.renewIfOldGuestToken(ctx, addr, c.Token()), nil
+	}
+	return c.renewIfOldGuestToken(ctx, addr, token), nil
+}
+
+// ownToken returns the token that the client or the app has. It is "" for a guest who has none yet.
+func (c *Client) ownToken(ctx context.Context) (string, error) {
+	if c.tokens() == nil || c.hasGuestToken() {
+		return c.Token(), nil
 	}
 
 	var token string
@@ -224,10 +244,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 
 	select {
 	case err := <-done:
-		if err != nil {
-			return "", err
-		}
-		return c.renewIfOldGuestToken(ctx, addr, token), nil
+		return token, err
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
@@ -251,9 +268,14 @@ func (c *Client) buildHelloFrame(token string) []byte {
 }
 
 // allowTokenRenewal reports whether another login is worth trying after a final GOAWAY. It is when the token has expired, and
-// Options.Tokens has not been asked since. In that case it remembers the GOAWAY, so that only one more login is tried.
+// Options.Tokens has not been asked since. In that case it remembers the GOAWAY, so that only one more login is tried. A guest whose
+// stored token has expired starts as a new one, but a client that has played never changes its player.
 func (c *Client) allowTokenRenewal(g *GoawayError) bool {
-	if g.Code != protocol.CodeExpiredToken || c.tokens() == nil || c.expiredTokenError == g {
+	hasNextToken := c.tokens() != nil
+	if c.hasGuestToken() {
+		hasNextToken = c.Stats().Connects == 0
+	}
+	if g.Code != protocol.CodeExpiredToken || !hasNextToken || c.expiredTokenError == g {
 		return false
 	}
 	c.expiredTokenError = g
@@ -323,6 +345,10 @@ func (c *Client) handleDisconnect(l *link, cause error) (fatal error) {
 
 	if l.writeErr != nil && errors.Is(cause, net.ErrClosed) {
 		cause = fmt.Errorf("write frame: %w", l.writeErr)
+	}
+
+	if errors.Is(context.Cause(c.networkCtx), errReconnect) && errors.Is(cause, net.ErrClosed) {
+		cause = errReconnect
 	}
 
 	c.link = nil

@@ -16,14 +16,15 @@
 //
 // The client reconnects automatically. When the connection breaks or the node dies, it tries the addresses given to
 // Dial, then those that the server advertised, and resumes the session. It then resends pending calls with the same
-// refs. The server deduplicates them, so each is executed once.
+// refs. The server deduplicates them, so each is executed once. [Client.Reconnect] does all that at once, after a change of the network.
 //
 // # Guarantees
 //
 //   - The client sends calls in the order in which they were started, as fast as the server's limits allow. Replies may arrive in
 //     another order.
 //   - Every call returns. It returns the reply, an [*Error] with the server's code, or an error that says why there is no reply. It
-//     never waits longer than its context and [Options.CallTimeout].
+//     never waits longer than its context and [Options.CallTimeout]. Once it has been sent, the time for which the process is suspended
+//     does not count towards CallTimeout.
 //   - When the server replies with a code of class retry, the client retries the call with the same ref. The
 //     exception is "internal". Later calls wait until it completes: all of them after rate_limited, busy and moved, else those of
 //     its topic.

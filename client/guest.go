@@ -62,3 +62,6 @@ func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) s
 	}
 	return fresh
 }
+
+// hasGuestToken reports whether the client plays as a guest, with a token that it keeps up to date by itself.
+func (c *Client) hasGuestToken() bool { return c.opts.Guest && readClaims(c.Token()).Role == "guest" }

@@ -34,13 +34,15 @@ type link struct {
 
 	out       []byte // bytes to be written
 	isWriting bool
-	writeErr  error // why the writer has closed the connection
+	wroteAt   time.Time // when the last write began
+	writeErr  error     // why the writer has closed the connection
 
 	openCalls, maxOpenCalls int  // pending calls, and the server's limit on them
 	openBytes               int  // total payload size of the pending calls
 	isSlow                  bool // a PING was sent because a reply was overdue, and no call was answered since
 
-	heardAt       time.Time // when the last frame came
+	heardAt       time.Time // when the last bytes came
+	hasPinged     bool      // the silence since then has caused a PING
 	isSilent      bool      // it is a silentLink, which has a deadline of its own
 	readDeadline  time.Time
 	pulseDeadline time.Time // upper bound for readDeadline, from the PULSE heartbeat interval; zero: none
@@ -72,9 +74,11 @@ func (c *Client) writeLoop(l *link) {
 
 		batch := l.out
 		l.out = spare[:0]
+		now := time.Now()
+		l.wroteAt = now
 		c.mu.Unlock()
 
-		_ = l.conn.SetWriteDeadline(time.Now().Add(c.opts.WriteTimeout))
+		_ = l.conn.SetWriteDeadline(now.Add(c.opts.WriteTimeout))
 		if _, err := l.conn.Write(batch); err != nil {
 			c.mu.Lock()
 			l.writeErr = err
@@ -130,25 +134,25 @@ func (l *link) fillReadBuffer(frameBytes int) error {
 
 // readLoop handles the server's frames until the connection ends. The error says why it ended.
 func (c *Client) readLoop(l *link) error {
-	stop := closeOnCancel(c.ctx, l.conn)
+	stop := closeOnCancel(c.networkCtx, l.conn)
 	defer stop()
 
-	pinged := false
-	for {
+	for isAfterTimeout := false; ; {
 		c.mu.Lock()
+		l.hasPinged = isAfterTimeout
 		if !c.isClosing { // when closing, Close has set its own deadline for the last frames
-			l.restartSilence(time.Now(), pinged)
+			l.restartSilence(time.Now())
 		}
 		c.mu.Unlock()
 		body, err := l.readFrame()
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.allowLastRead(l) {
 			body, err = l.readFrame()
 		}
+		isAfterTimeout = errors.Is(err, os.ErrDeadlineExceeded)
 		if err == nil {
-			pinged = false
 			err = c.handleFrame(l, body)
-		} else if errors.Is(err, os.ErrDeadlineExceeded) {
-			pinged, err = true, c.handleReadTimeout(l, pinged)
+		} else if isAfterTimeout {
+			err = c.handleReadTimeout(l)
 		}
 		if err != nil {
 			return err
@@ -167,10 +171,10 @@ func (c *Client) allowLastRead(l *link) (isAllowed bool) {
 }
 
 // handleReadTimeout sends a PING when the server is silent, unless the connection must be closed.
-func (c *Client) handleReadTimeout(l *link, hasPinged bool) error {
+func (c *Client) handleReadTimeout(l *link) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if hasPinged || c.isClosing {
+	if l.hasPinged || c.isClosing {
 		return errSilent
 	}
 	l.isSlow = l.openCalls > 0

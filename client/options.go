@@ -12,8 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// Options configure the player's identity, the callbacks and the timeouts. One of Name, Token, Tokens and Guest is required. For every
-// other field the zero value means its default.
+// Options configure the player's identity, the callbacks and the timeouts. One of Name, Token, Tokens and Guest is required. Guest may be
+// combined with Token or Tokens. For every other field the zero value means its default.
 type Options struct {
 	Name  string // the player's name, for a server without authentication
 	Token string // the token, for a server with authentication; its subject is the player's name
@@ -22,7 +22,8 @@ type Options struct {
 	// Erase call it too, on their caller's goroutine.
 	Tokens func(ctx context.Context) (string, error)
 
-	// Guest asks a server with --guests for a random name and a token. See [Client.Token].
+	// Guest asks a server with --guests for a random name and a token. To be the same guest again, store [Client.Token] after each login,
+	// and pass it as Token too. If Token is empty, or is a guest's and has expired, the client becomes a new guest.
 	Guest bool
 
 	// Resume continues the player's last session, if there is one. Use it in an app that can be restarted in the middle of a game.
@@ -42,14 +43,14 @@ type Options struct {
 	DialTimeout    time.Duration // for Dial as a whole, default 15 s
 	ConnectTimeout time.Duration // for one address, default 3 s; TLS and WebSocket with a busy node get longer
 	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s; each heartbeat of a busy server restarts it
-	CallTimeout    time.Duration // for a call with all its retries and reconnects, default 30 s
-	WriteTimeout   time.Duration // for one write to the socket, default 5 s
+	CallTimeout    time.Duration // for a call with all its retries and reconnects, default 30 s; after sending, suspended time does not count
+	WriteTimeout   time.Duration // for a write to the socket that makes no progress, default 5 s
 	BackoffMin     time.Duration // initial reconnect backoff, default 50 ms
 	BackoffMax     time.Duration // maximum reconnect backoff, default 5 s
 	PushQueue      int           // pushes that may wait for a callback, default 1,024; up to 64 times as many while calls are open
 
 	TLS    *tls.Config                                              // nil: HOST:PORT is plain TCP; tls:// and wss:// trust the system's CAs
-	Dialer func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP
+	Dialer func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP, with Happy Eyeballs
 	Logger *slog.Logger                                             // nil: silent. Its handler must not call the client
 }
 
@@ -88,7 +89,7 @@ type Gap struct {
 
 func (o Options) withDefaults() (Options, error) {
 	identities := 0
-	for _, is := range []bool{o.Name != "", o.Token != "", o.Tokens != nil, o.Guest} {
+	for _, is := range []bool{o.Name != "", o.Token != "", o.Tokens != nil, o.Guest && o.Token == "" && o.Tokens == nil} {
 		if is {
 			identities++
 		}
@@ -98,7 +99,7 @@ func (o Options) withDefaults() (Options, error) {
 	case identities == 0:
 		return o, errors.New("client: one of Name, Token, Tokens and Guest is required")
 	case identities > 1:
-		return o, errors.New("client: Name, Token, Tokens and Guest are mutually exclusive")
+		return o, errors.New("client: Name, Token and Tokens are mutually exclusive, and so are Name and Guest")
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")
 	}
@@ -114,8 +115,7 @@ func (o Options) withDefaults() (Options, error) {
 	o.BackoffMax = max(o.BackoffMax, o.BackoffMin)
 
 	if o.Dialer == nil {
-		d := &net.Dialer{KeepAlive: -1} // no TCP keep-alive: the protocol has its own heartbeat
-		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
+		o.Dialer = dialTCP
 	}
 
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))

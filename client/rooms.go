@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"gamed/internal/wire"
 	"gamed/internal/wire/delta"
@@ -23,6 +24,8 @@ type room struct {
 	mirror      delta.Mirror
 	viewRequest *Pending      // the last call that requested the room's whole synchronized state
 	viewReady   chan struct{} // closed when mirror has received the whole state, or ending is set
+	viewParts   int           // counts the parts of views that extend the wait for viewReady
+	viewStarts  int           // how often a view has begun since the last join
 }
 
 // recordJoinOrLeaveIntent records a join or leave when the app asks for it. So the app's newest request wins, whichever replies are still
@@ -43,6 +46,7 @@ func (c *Client) recordJoinOrLeaveIntent(call *Pending, hasPayload bool) {
 	}
 
 	call.room.isWanted = isJoin
+	call.room.viewStarts = 0
 	switch {
 	case !isJoin:
 		call.room.joinPayload = nil
@@ -165,6 +169,7 @@ func (c *Client) endCallsOfLostSession() {
 		case call.room != nil && call.event == "leave":
 			c.dequeueAndCompleteCall(call, wire.AppendMap(nil, 0), nil)
 		case call.room != nil && call.room.isWanted:
+			call.deadline.skipSuspension(time.Now())
 			call.ref = 0
 			call.refusal = nil
 		case call.room != nil || call.ref != 0:

@@ -38,17 +38,17 @@ func (l *link) readTimeout() time.Duration {
 	return min(replyTimeout, l.heartbeat)
 }
 
-// restartSilence sets the read deadline after a frame, or after the PING that a silence has caused. The caller holds the client's mutex.
-func (l *link) restartSilence(now time.Time, hasPinged bool) {
+// restartSilence sets the read deadline after bytes have arrived, or after the PING that a silence has caused. The caller holds the mutex.
+func (l *link) restartSilence(now time.Time) {
 	l.isSilent = false
-	if !hasPinged {
+	if !l.hasPinged {
 		l.heardAt = now
 	}
 
 	switch {
 	case l.pulse == 0:
 		l.pulseDeadline = time.Time{}
-	case hasPinged: // an overdue reply may have caused the PING before the next PULSE heartbeat was due
+	case l.hasPinged: // an overdue reply may have caused the PING before the next PULSE heartbeat was due
 		l.pulseDeadline = laterTime(l.pulseDeadline, now).Add(pulsePongTimeout)
 	default:
 		l.pulseDeadline = now.Add(l.pulse + pulsePingAfter)

@@ -27,9 +27,10 @@ func (c *Client) keepSilentLink(l *link) bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	kept := &silentLink{link: l, ctx: ctx}
 	c.silent = kept
+	stop := closeOnCancel(c.networkCtx, l.conn)
 	go func() {
 		defer cancel()
-		defer closeOnCancel(c.ctx, l.conn)()
+		defer stop()
 		kept.err = l.fillReadBuffer(l.in.Len() + 1)
 		if errors.Is(kept.err, os.ErrDeadlineExceeded) {
 			kept.err = errSilent
@@ -43,7 +44,7 @@ func (c *Client) attemptContext() context.Context {
 	if c.silent != nil {
 		return c.silent.ctx
 	}
-	return c.ctx
+	return c.networkCtx
 }
 
 // dropSilentLink closes the silent connection, if there is one. It returns an error if the client must end.

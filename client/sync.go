@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"gamed/internal/wire"
 	"gamed/internal/wire/delta"
@@ -19,9 +20,9 @@ type Sync struct {
 	Changes [][]any
 }
 
-// State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would. It fails if the
-// topic is not joined, or if the membership, the client or ctx ends first. It times out if the game does not synchronize its state
-// (game.Sync).
+// State returns the synchronized state of a joined topic. Right after the join it waits for it, for Options.CallTimeout after each part
+// that arrives. It fails if the topic is not joined, or if the membership, the client or ctx ends first. It times out if the game does not
+// synchronize its state (game.Sync).
 func (c *Client) State(ctx context.Context, topic string) (Payload, error) {
 	c.mu.Lock()
 	r := c.findRoom(topic)
@@ -31,15 +32,8 @@ func (c *Client) State(ctx context.Context, topic string) (Payload, error) {
 		return nil, fmt.Errorf("state of %s: join first", topic)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, c.opts.CallTimeout)
-	defer cancel()
-
-	select {
-	case <-r.viewReady:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("state of %s: %w", topic, ctx.Err())
-	case <-c.done:
-		return nil, fmt.Errorf("state of %s: %w", topic, ErrClosed)
+	if err := c.awaitView(ctx, r); err != nil {
+		return nil, fmt.Errorf("state of %s: %w", topic, err)
 	}
 
 	c.mu.Lock()
@@ -48,6 +42,40 @@ func (c *Client) State(ctx context.Context, topic string) (Payload, error) {
 		return nil, fmt.Errorf("state of %s: %w", topic, r.ending)
 	}
 	return r.mirror.View(), nil
+}
+
+// maxViewStarts is how often a view may begin again, and still extend the wait for it. A link that never carries all of it would otherwise
+// keep a join waiting for ever.
+const maxViewStarts = 3
+
+// awaitView waits until viewReady is closed.
+func (c *Client) awaitView(ctx context.Context, r *room) error {
+	var limit deadline
+	for seenParts := -1; ; {
+		c.mu.Lock()
+		parts := r.viewParts
+		c.mu.Unlock()
+
+		now := time.Now()
+		if parts != seenParts {
+			seenParts = parts
+			limit = newDeadline(now, c.opts.CallTimeout)
+		}
+		limit.skipSuspension(now)
+		if !now.Before(limit.at) {
+			return context.DeadlineExceeded
+		}
+
+		select {
+		case <-r.viewReady:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.done:
+			return ErrClosed
+		case <-time.After(limit.untilNextCheck(now)):
+		}
+	}
 }
 
 // handleSyncPush applies a push "sync" and queues Options.OnSync.
@@ -77,6 +105,12 @@ func (c *Client) applySyncDelta(topic string, payload []byte) *Sync {
 		c.sendQueuedCalls()
 	}
 
+	if err == nil && r.mirror.PendingChunks() == 1 {
+		r.viewStarts++
+	}
+	if err == nil && r.mirror.PendingChunks() > 0 && r.viewStarts <= maxViewStarts {
+		r.viewParts++
+	}
 	if !hadView && r.mirror.HasView() && r.ending == nil {
 		close(r.viewReady)
 	}

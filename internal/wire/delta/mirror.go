@@ -232,3 +232,6 @@ func encode(b []byte, v any) []byte {
 	}
 	return b
 }
+
+// PendingChunks returns how many chunks of an incomplete sync have come.
+func (m *Mirror) PendingChunks() int { return len(m.chunks) }

@@ -1,0 +1,36 @@
+package client
+
+import "time"
+
+// A process cannot ask whether it was suspended. So a deadline is checked at short intervals, and a long gap between two checks is taken
+// for a suspension.
+const deadlineCheckInterval, minSuspension = 250 * time.Millisecond, time.Second
+
+// deadline is the end of a wait in a process that may be suspended. The client's mutex guards it.
+type deadline struct {
+	at        time.Time
+	checkedAt time.Time
+}
+
+func newDeadline(now time.Time, timeout time.Duration) deadline {
+	return deadline{at: now.Add(timeout), checkedAt: now}
+}
+
+// skipSuspension postpones the deadline by the time for which the process has not run. It is for a wait whose request has been sent: the
+// session may have the reply.
+func (d *deadline) skipSuspension(now time.Time) {
+	if gap := now.Sub(d.checkedAt); gap > minSuspension {
+		d.at = d.at.Add(gap - deadlineCheckInterval)
+	}
+	d.checkedAt = now
+}
+
+// hasPassedOnAnyClock also asks the wall clock, because the monotonic one may stand still while a device sleeps. It is for a call that has
+// not been sent. Otherwise yesterday's call would run today.
+func (d *deadline) hasPassedOnAnyClock(now time.Time) bool {
+	return !now.Before(d.at) || now.Round(0).Sub(d.at.Round(0)) > minSuspension
+}
+
+func (d *deadline) untilNextCheck(now time.Time) time.Duration {
+	return min(d.at.Sub(now), deadlineCheckInterval)
+}
