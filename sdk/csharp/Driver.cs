@@ -72,6 +72,7 @@ sealed class Driver {
             case "link": Answer(c[1], WithEmptyAnswer(client.Link(() => Task.FromResult((string)c[2])))); break;
             case "erase": Answer(c[1], WithEmptyAnswer(client.Erase())); break;
             case "clock": Report("clock", Math.Round((client.ServerTime - DateTime.UtcNow).TotalSeconds)); break;
+            case "reconnect": client.Reconnect(); break;
             case "close": client.Close(); break;
             case "throw": throw new PlannedException();
             case "block": Thread.Sleep((int)(long)c[1]); break;
@@ -107,6 +108,7 @@ sealed class Driver {
         }
         client.Guest = options.Flag("guest");
         client.Msgpack = options.Flag("msgpack");
+        if (options.ContainsKey("ca")) client.CaPem = File.ReadAllText(options.Text("ca"));
         if (options.ContainsKey("name")) client.Name = options.Text("name");
         if (options.ContainsKey("session")) client.Session = options.Text("session");
         if (options.ContainsKey("timeout")) client.Timeout = TimeSpan.FromSeconds(options.Number("timeout"));

@@ -1,4 +1,4 @@
-// The C# client of gamed, for Unity, Godot's .NET edition and .NET: one file, C# 7, no reflection.
+// The C# client of gamed, for Unity, Godot's .NET edition and .NET: one file, C# 7, no dependencies.
 //
 //     client = new Gamed.Client("localhost:7300") { Name = "ann" };
 //     await client.Join("chat:lobby", (e, payload) => Debug.Log(e + " " + payload.Text("text")));
@@ -16,11 +16,13 @@ using System.Diagnostics;
 using System.Globalization;
 using System.IO;
 using System.Linq;
+using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
-using System.Net.WebSockets;
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using System.Threading;
 using System.Threading.Tasks;
@@ -51,7 +53,8 @@ namespace Gamed {
     /// <summary>A connection that carries whole frames. On a WebSocket, a frame is one message.</summary>
     public interface ISocket {
         /// <summary>Returns the next frame, or false if none is waiting. waitedMs is the time since it arrived, or 0 if that is unknown.
-        /// When the connection has ended and all its frames are read, it throws the reason.</summary>
+        /// When the connection has ended and all its frames are read, it throws the reason. It may return true and a null frame to
+        /// say that a part of a frame has arrived. Without that, a frame that takes 5 s looks like a silent server.</summary>
         bool TryRead(out byte[] frame, out long waitedMs);
         /// <summary>Queues a frame. If it throws, the client reconnects.</summary>
         void Write(byte[] frame);
@@ -81,6 +84,8 @@ namespace Gamed {
         const long MaxPauseMs = 5000;      // the longest pause between two attempts
         const long JumpMs = 1000;          // if the machine's clock jumps by more, the device may have slept
         const long SlowPongMs = 300;       // a PONG that takes longer may have waited for the app, not for the network
+        const double Keepalive = 4.0 / 3;  // after so many heartbeats without a frame of its own the client pings, see WatchSilence
+        const int MaxViewStarts = 3;       // a view that has begun more often no longer extends its join, which would otherwise never end
         const int AccountRetryMs = 1000;   // the pause before a link or an erasure is sent again
         const long ForkedOffset = (1L << 53) - 1; // no stream reaches it, so the server sends the topic's state
         const int HelloBytes = 15000;      // for the token and the offsets; the server takes 16 KiB
@@ -104,6 +109,7 @@ namespace Gamed {
             public GamedException Refusal;           // the last answer that may be retried
             public Room Room;                        // of a join or leave
             public Map Joined;                       // the answer to a join that waits for the room's first view
+            public int ViewStarts;                   // how often that view has begun
             public TaskCompletionSource<Map> Answer; // null for casts and for the client's own joins
         }
 
@@ -133,28 +139,32 @@ namespace Gamed {
             public ISocket Socket;
             public GamedException Silence; // the error to report, while the node is silent
             public Exception WriteFailure;
-            public long Dialled, OpeningSince, Welcomed, Heard, Received, Pinged;
+            public long Dialled, OpeningSince, Welcomed, Heard, Received, Pinged, Wrote;
             public long Pulse; // the longest silence that the last PULSE has promised; 0: no promise
             public long Heartbeat, Outstanding;
             public bool IsInDoubt; // the last PONG was slow
         }
 
-        /// <summary>The player, on a server without authentication. Set one of Name, Token and Guest.</summary>
+        /// <summary>The player, on a server without authentication. Otherwise set Token, Guest or both.</summary>
         public string Name;
         /// <summary>Returns a JWT. It is called for each connection, so a token can be renewed.</summary>
         public Func<Task<string>> Token;
-        /// <summary>Play as a guest, on a server with --guests. Keep LastToken after each login, and return it from Token next time.</summary>
+        /// <summary>Play as a guest, on a server with --guests. Store LastToken after each login, and return it from Token to be the
+        /// same guest again. If that token is null or empty, or is a guest's and has expired, the client becomes a new guest.</summary>
         public bool Guest;
         /// <summary>"last" continues the player's last session, for an app that was restarted.</summary>
         public string Session;
         /// <summary>Use TLS for addresses of the form HOST:PORT.</summary>
         public bool Tls;
+        /// <summary>The text of a PEM file, such as the cluster's ca.pem. If it is set, the default transport trusts these certificate
+        /// authorities too. On Mono and in Unity that needs reflection: see README.md.</summary>
+        public string CaPem;
         /// <summary>Speak msgpack instead of JSON, for smaller frames. Set it before the first call.</summary>
         public bool Msgpack;
-        /// <summary>How long a call may take, reconnects included.</summary>
+        /// <summary>How long a call may take, reconnects included. Once it has been sent, suspended time does not count.</summary>
         public TimeSpan Timeout = TimeSpan.FromSeconds(30);
         /// <summary>The default uses .NET's sockets. The client itself needs neither threads nor timers.</summary>
-        public ITransport Transport = new DotNetTransport();
+        public ITransport Transport;
 
         public event Action<bool> Connected;             // the argument says whether the session was resumed
         public event Action Reconnecting;                // the connection broke, see LastError; the client looks for another node
@@ -198,6 +208,8 @@ namespace Gamed {
         string expiredToken;
         long attempt, lastRef, nextDial;
         long lastPoll, graceUntil;
+        long lastRun = Now;              // see NoteSuspension
+        double lastRunClock = WallClock;
         int failures;
         int silentAttempts; // attempts in a row that brought no frame in time
         bool wasInPlay;     // the last connection had the promise of a PULSE
@@ -212,6 +224,7 @@ namespace Gamed {
                 throw new ArgumentException($"invalid address {address}: use HOST:PORT, or a URL with https, http, wss, ws, tls or tcp");
             }
             book = new AddressBook(addresses.Select(AddressBook.Normalize).ToArray(), random);
+            Transport = new DotNetTransport(() => CaPem);
         }
 
         bool HasEnded => State == State.Lost || State == State.Closed;
@@ -273,9 +286,10 @@ namespace Gamed {
             return BeginAccountRequest("link", tokens, response => {
                 if (response.Flag("keep_login")) return;
                 Token = accountToken;
+                Guest = false;
                 LastToken = account.Result;
                 var reason = new GamedException("connect", "the guest was linked, and logs in with the account");
-                if (link != null || next != null) Reconnect(link ?? next, reason);
+                if (link != null || next != null) Drop(link ?? next, reason);
             });
         }
 
@@ -284,6 +298,16 @@ namespace Gamed {
         public Task Erase() {
             var tokens = new Dictionary<string, Task<string>> { { "token", OwnToken() } };
             return BeginAccountRequest("erase", tokens, _ => End(State.Lost, new GamedException("kicked", "the account was erased")));
+        }
+
+        /// <summary>Replaces the connection at once, and resumes the session. Call it when the device's network has changed.</summary>
+        public void Reconnect() {
+            if (State == State.Connected) MarkDisconnected(new GamedException("connect", "the app has asked for a new connection"));
+            HangUp(ref next);
+            HangUp(ref link);
+            book.StartWithGiven();
+            failures = 0;
+            nextDial = 0;
         }
 
         /// <summary>Leaves for good: the session ends, the player leaves all topics.</summary>
@@ -300,6 +324,7 @@ namespace Gamed {
         /// finishes its work and then throws the exception, or an AggregateException if there are several.</summary>
         public void Poll() {
             var thrown = RunCallbacks(null);
+            NoteSuspension();
             scheduler.Resume();
             if (accountRequests.Count > 0) FinishAccountRequests();
             while (link?.Socket != null && TryReceive()) thrown = RunCallbacks(thrown);
@@ -347,7 +372,12 @@ namespace Gamed {
 
         // ---- account ----
 
-        Task<string> OwnToken() => Name == null && Token != null ? Token() : Task.FromResult(Name ?? LastToken);
+        // Returns the token for the next login, or the name. It is empty for a guest who has none yet.
+        Task<string> OwnToken() => Name == null && Token != null && !HasGuestToken ? Token() : Task.FromResult(Name ?? LastToken);
+
+        bool HasGuestToken => Guest && IsGuestToken(LastToken);
+
+        static bool IsGuestToken(string token) => token != null && ClaimsOf(token).Text("role") == "guest";
 
         Task BeginAccountRequest(string action, Dictionary<string, Task<string>> tokens, Action<Map> apply) {
             var urls = book.Given.Select(Url).ToList();
@@ -447,9 +477,10 @@ namespace Gamed {
 
         async Task<string> FetchToken(string address) {
             if (Name != null) return null;
-            if (Token == null && !Guest) throw new InvalidOperationException("set one of Name, Token and Guest");
-            var fetch = Token != null ? Token() : LastToken != null ? Task.FromResult(LastToken) : FetchGuest(address);
-            var token = await scheduler.Await(fetch, ConnectMs);
+            if (Token == null && !Guest) throw new InvalidOperationException("set Name, Token or Guest");
+            var token = await scheduler.Await(OwnToken(), ConnectMs);
+            bool isGone = string.IsNullOrEmpty(token) || token == expiredToken && IsGuestToken(token);
+            if (Guest && State == State.Connecting && isGone) return await scheduler.Await(FetchGuest(address));
             if (string.IsNullOrEmpty(token)) throw new InvalidOperationException("the token function returned no text");
             return await scheduler.Await(Renewed(token, address));
         }
@@ -529,6 +560,7 @@ namespace Gamed {
 
         // The next Poll reports a failure, after the frames that have arrived: a GOAWAY among them explains more.
         void Write(byte[] frame) {
+            link.Wrote = Now;
             try {
                 if (link.WriteFailure == null) link.Socket.Write(frame);
             } catch (Exception error) {
@@ -537,11 +569,11 @@ namespace Gamed {
         }
 
         void Fail(Connection failed, string code, Exception cause) {
-            Reconnect(failed, new GamedException(code, failed.Address + ": " + cause.GetBaseException().Message, cause));
+            Drop(failed, new GamedException(code, failed.Address + ": " + cause.GetBaseException().Message, cause));
         }
 
         // Drops a connection and plans the next one. wait is the pause that the server asked for, in ms.
-        void Reconnect(Connection ended, GamedException reason, long wait = 0) {
+        void Drop(Connection ended, GamedException reason, long wait = 0) {
             HangUp(ref next);
             if (ended == link) HangUp(ref link);
             PlanDial(ended, reason, wait);
@@ -600,7 +632,23 @@ namespace Gamed {
 
         // ---- time ----
 
+        // Moves the deadlines if the app has not run for a while. A call that was sent gets that time back, because the session may have
+        // its reply. An unsent one expires by the wall clock, even if Now stood still while the device slept. Otherwise yesterday's call
+        // would run today.
+        void NoteSuspension() {
+            long gap = Now - lastRun, uncounted = (long)(WallClock - lastRunClock);
+            long counted = gap > StallMs ? gap - GraceMs : 0;
+            lastRun += gap;
+            lastRunClock += uncounted;
+            if (counted == 0 && uncounted <= JumpMs) return;
+            foreach (var call in calls.Concat(joins)) {
+                if (call.Ref > 0) call.Deadline += counted;
+                else if (uncounted > JumpMs) call.Deadline -= uncounted;
+            }
+        }
+
         void ExpireCalls() {
+            NoteSuspension();
             if (joins.Count > 0) EndJoins(join => join.Deadline <= Now, new GamedException("timeout", "the room's state did not come"));
             for (Pending call; (call = calls.Find(c => c.Deadline <= Now)) != null;) {
                 string why = LastError == null ? "" : "; the last connection failed: " + LastError.Message;
@@ -627,8 +675,8 @@ namespace Gamed {
             bool awaitsFrame = wasInPlay && !isQueued && login.Opening != null && login.Received == 0;
             if (awaitsFrame && Now - login.OpeningSince > FirstFrameMs << silentAttempts) silentAttempts++;
             else if (!isBlocked && Now - Math.Max(login.Dialled, login.Received) <= ConnectMs) return;
-            if (login.Opening != null) Reconnect(login, new GamedException("connect", login.Address + ": no answer in time"));
-            else Reconnect(login, new GamedException("token", "no token came in time"));
+            if (login.Opening != null) Drop(login, new GamedException("connect", login.Address + ": no answer in time"));
+            else Drop(login, new GamedException("token", "no token came in time"));
         }
 
         void WatchSilence() {
@@ -638,9 +686,11 @@ namespace Gamed {
             long overdue = link.Pulse > 0 ? Now - link.Received - link.Pulse : 0;
             long pongLimit = overdue > PulseLimitMs ? PulsePongMs : isWaiting ? PatienceMs : link.Heartbeat;
             if (link.Silence != null) {
-                if (Now - link.Received > 2 * link.Heartbeat) Reconnect(link, link.Silence);
+                if (Now - link.Received > 2 * link.Heartbeat) Drop(link, link.Silence);
             } else if (link.Pinged == 0) {
-                if (hasClockJumped || overdue > PulsePingMs || Now - link.Heard > (isWaiting ? SilenceMs : link.Heartbeat)) Ping();
+                bool isQuiet = Now - link.Heard > (isWaiting ? SilenceMs : link.Heartbeat);
+                bool seemsIdle = Now - link.Wrote > Keepalive * link.Heartbeat; // the server's PING may be queued behind a large view
+                if (hasClockJumped || isQuiet || seemsIdle || overdue > PulsePingMs) Ping();
             } else if (Now - link.Pinged > pongLimit) {
                 link.Silence = new GamedException("connect", link.Address + ": the server is silent");
                 PlanDial(link, link.Silence);
@@ -682,6 +732,8 @@ namespace Gamed {
                 link.Heard = link.Received = Now;
                 link.Pinged = 0;
                 silentAttempts = 0;
+                if (frame == null) return true; // any bytes show that the node is alive: on a slow link one frame can take many seconds
+                NoteSuspension();
                 var fields = (List<object>)Codec.Decode(frame);
                 switch ((long)fields[0]) {
                     case Kind.Welcome: Welcome((Map)fields[1]); break;
@@ -701,14 +753,16 @@ namespace Gamed {
         void Goaway(Map goaway) {
             var error = new GamedException(goaway.Text("code"), goaway.Text("reason"));
             bool mayBeLinked = error.Code == "bad_token" && accountRequests.Count > 0;
-            if (error.Code == "expired_token" && Token != null) {
+            // A guest whose stored token has expired is gone, so the app starts as a new one. After a login the player never changes.
+            bool hasNextToken = HasGuestToken ? State == State.Connecting : Token != null;
+            if (error.Code == "expired_token" && hasNextToken) {
                 expiredToken = LastToken;
             } else if (goaway.Int("retry_ms") < 0 && !mayBeLinked) {
                 End(State.Lost, LastError = error);
                 return;
             }
             book.Learn(goaway.List("addrs"), link.Address, Tls);
-            Reconnect(link, error, goaway.Int("retry_ms"));
+            Drop(link, error, goaway.Int("retry_ms"));
         }
 
         void Welcome(Map welcome) {
@@ -779,11 +833,21 @@ namespace Gamed {
                 return;
             }
             var changes = room.Mirror.Take(push);
-            if (changes == null) return;
+            if (changes == null) {
+                ExtendJoins(room, isStart: push.Int("part") == 0);
+                return;
+            }
             room.State = room.Mirror.View;
             if (!push.ContainsKey("from")) Deliver(room, "state", room.State);
             Deliver(room, "sync", new Map { { "state", room.State }, { "changes", changes } });
             EndJoins(join => join.Room == room, null);
+        }
+
+        void ExtendJoins(Room room, bool isStart) {
+            foreach (var join in joins.FindAll(j => j.Room == room)) {
+                if (isStart) join.ViewStarts++;
+                if (join.ViewStarts <= MaxViewStarts) join.Deadline = Now + (long)Timeout.TotalMilliseconds;
+            }
         }
 
         void EndJoins(Predicate<Pending> these, GamedException error) {
@@ -801,16 +865,19 @@ namespace Gamed {
             if (topic == null || name == null) throw new GamedException("invalid", "topic and event must not be null");
             var body = Codec.Body(topic, name, payload ?? new Map());
             if (body.Length > FrameBytes) throw new GamedException("frame_too_large", "a call has 64 KB at most");
+            NoteSuspension();
             return new Pending { Topic = topic, Event = name, Body = body, Deadline = Now + (long)Timeout.TotalMilliseconds };
         }
 
         // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call.
         void Flush() {
             if (State != State.Connected || calls.Count == 0) return;
+            NoteSuspension();
             var heldTopics = new HashSet<string>();
             int open = calls.Count(call => call.IsSent), bytes = calls.Sum(call => call.IsSent ? call.Body.Length : 0);
             for (int i = 0; i < calls.Count; i++) {
                 var call = calls[i];
+                if (call.Ref == 0 && call.Deadline <= Now) continue; // ExpireCalls fails it
                 if (!call.IsSent && !heldTopics.Contains(call.Topic) && call.RetryAt <= Now) {
                     bool isFull = open >= link.Outstanding || bytes + call.Body.Length > OpenBytes;
                     if (!pace.IsFree || isFull && !call.IsCast) return;
@@ -876,6 +943,7 @@ namespace Gamed {
             bool awaitsView = error == null && call.Room != null && call.Room.IsWanted && answer.Flag(".sync");
             if (awaitsView && call.Room.Mirror.View == null) {
                 call.Joined = answer;
+                call.Deadline = Now + (long)Timeout.TotalMilliseconds;
                 joins.Add(call);
             } else {
                 Finish(call, error, answer);
@@ -1104,6 +1172,11 @@ namespace Gamed {
             isLearnedDue = true;
         }
 
+        public void StartWithGiven() {
+            round = new Queue<string>(given);
+            isLearnedDue = true;
+        }
+
         public string Peek() {
             if (round.Count > 0) return round.Peek();
             string address = isLearnedDue ? TakeLearned() : null;
@@ -1184,10 +1257,24 @@ namespace Gamed {
     // ---- the default transport ----
 
     sealed class DotNetTransport : ITransport {
+        const int AttemptDelayMs = 250; // the head start of each IP address of a name over the next
+        const int OpenMs = 10000;       // after this time the client has given up, so a socket that is still opening is closed
+
+        readonly Func<string> caPem;
+
+        public DotNetTransport(Func<string> authorities) {
+            caPem = authorities;
+        }
+
         public async Task<ISocket> Open(Uri url, bool isText) {
+            var stream = await OpenStream(url).ConfigureAwait(false);
             ReadAheadSocket socket;
-            if (url.Scheme == "ws" || url.Scheme == "wss") socket = await MessageSocket.Connect(url, isText).ConfigureAwait(false);
-            else socket = new StreamSocket(await OpenStream(url).ConfigureAwait(false), isText);
+            if (url.Scheme == "ws" || url.Scheme == "wss") {
+                await OrClose(stream, MessageSocket.Upgrade(stream, url)).ConfigureAwait(false);
+                socket = new MessageSocket(stream, isText);
+            } else {
+                socket = new StreamSocket(stream, isText);
+            }
             socket.ReadAhead();
             return socket;
         }
@@ -1207,18 +1294,124 @@ namespace Gamed {
             }
         }
 
-        static async Task<Stream> OpenStream(Uri url) {
-            var tcp = url.HostNameType == UriHostNameType.IPv6 ? new TcpClient(AddressFamily.InterNetworkV6) : new TcpClient();
+        async Task<Stream> OpenStream(Uri url) {
+            string pem = caPem();
+            var authorities = pem == null ? null : Authorities.Parse(pem);
+            var stream = new NetworkStream(await Connect(url.DnsSafeHost, url.Port).ConfigureAwait(false), ownsSocket: true);
+            if (url.Scheme != "tls" && url.Scheme != "https" && url.Scheme != "wss") return stream;
+
+            var handshake = StartTls(stream, url.DnsSafeHost, authorities);
+            await OrClose(stream, handshake).ConfigureAwait(false);
+            return handshake.Result;
+        }
+
+        static async Task<Stream> StartTls(Stream stream, string host, X509Certificate2[] authorities) {
+            var secure = authorities == null ? new SslStream(stream) : Authorities.NewStream(stream, authorities);
+            await secure.AuthenticateAsClientAsync(host).ConfigureAwait(false);
+            return secure;
+        }
+
+        // Waits for a handshake, and closes the stream if that fails or takes too long.
+        static async Task OrClose(Stream stream, Task handshake) {
+            await Task.WhenAny(handshake, Task.Delay(OpenMs)).ConfigureAwait(false);
+            if (handshake.Status != TaskStatus.RanToCompletion) stream.Dispose();
+            await handshake.ConfigureAwait(false);
+        }
+
+        // Connects to the first address of a host that answers (Happy Eyeballs, RFC 8305). .NET tries one address after the other, and
+        // waits for minutes at a dead one.
+        static async Task<Socket> Connect(string host, int port) {
+            var waiting = AlternateFamilies(await Resolve(host).ConfigureAwait(false));
+            var attempts = new Dictionary<Task, Socket>();
+            var timeout = Task.Delay(OpenMs);
+            Exception failure = new IOException(host + " has no address");
             try {
-                tcp.NoDelay = true;
-                await tcp.ConnectAsync(url.DnsSafeHost, url.Port).ConfigureAwait(false);
-                if (url.Scheme != "tls" && url.Scheme != "https") return tcp.GetStream();
-                var secure = new SslStream(tcp.GetStream());
-                await secure.AuthenticateAsClientAsync(url.DnsSafeHost).ConfigureAwait(false);
-                return secure;
-            } catch {
-                tcp.Close();
-                throw;
+                while (waiting.Count + attempts.Count > 0) {
+                    try {
+                        if (waiting.Count > 0) BeginAttempt(new IPEndPoint(waiting.Dequeue(), port), attempts);
+                    } catch (SocketException error) { // the device has no such address family
+                        failure = error;
+                        continue;
+                    }
+                    var pause = waiting.Count > 0 ? Task.Delay(AttemptDelayMs) : timeout;
+                    var first = await Task.WhenAny(attempts.Keys.Concat(new[] { pause })).ConfigureAwait(false);
+                    if (first == timeout) throw new TimeoutException("no address of " + host + " has answered");
+                    if (first == pause) continue;
+
+                    var socket = attempts[first];
+                    attempts.Remove(first);
+                    if (first.Status == TaskStatus.RanToCompletion) return socket;
+                    failure = first.Exception?.GetBaseException() ?? failure;
+                    socket.Close();
+                }
+                throw failure;
+            } finally {
+                foreach (var loser in attempts.Values) loser.Close();
+            }
+        }
+
+        static Task<IPAddress[]> Resolve(string host) =>
+            IPAddress.TryParse(host, out var literal) ? Task.FromResult(new[] { literal }) : Dns.GetHostAddressesAsync(host);
+
+        static Queue<IPAddress> AlternateFamilies(IPAddress[] found) {
+            var families = found.Distinct().GroupBy(address => address.AddressFamily).ToList();
+            return new Queue<IPAddress>(found.SelectMany((_, i) => families.SelectMany(family => family.Skip(i).Take(1))));
+        }
+
+        static void BeginAttempt(IPEndPoint to, Dictionary<Task, Socket> attempts) {
+            var socket = new Socket(to.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+            var attempt = Attempt(socket, to);
+            attempt.ContinueWith(failed => failed.Exception, TaskScheduler.Default); // or an engine logs the losers as unobserved
+            attempts.Add(attempt, socket);
+        }
+
+        static async Task Attempt(Socket socket, IPEndPoint to) {
+            await Task.Factory.FromAsync(socket.BeginConnect, socket.EndConnect, to, null).ConfigureAwait(false);
+        }
+    }
+
+    // Makes TLS trust further certificate authorities.
+    static class Authorities {
+        public static X509Certificate2[] Parse(string pem) {
+            var blocks = pem.Split(new[] { "-----BEGIN CERTIFICATE-----" }, StringSplitOptions.None).Skip(1).ToArray();
+            if (blocks.Length == 0) throw new FormatException("CaPem has no certificate: set it to the text of the file, not to its name");
+            return blocks.Select(block => new X509Certificate2(Convert.FromBase64String(block.Split('-')[0]))).ToArray();
+        }
+
+        public static SslStream NewStream(Stream inner, X509Certificate2[] authorities) {
+            bool isMonoTls = typeof(SslStream).Assembly.GetType("Mono.Net.Security.MonoTlsProviderFactory") != null;
+            if (isMonoTls) return NewMonoStream(inner, authorities);
+            return new SslStream(inner, false, (_, certificate, chain, errors) =>
+                errors == SslPolicyErrors.None || IsIssuedBy(authorities, certificate, chain, errors));
+        }
+
+        // Mono's X509Chain cannot check ECDSA, which a cluster's CA uses, and its callback is not told of a wrong name. Its TLS library
+        // checks both, but .NET has no such API to compile against.
+        static SslStream NewMonoStream(Stream inner, X509Certificate2[] authorities) {
+            object settings = Activator.CreateInstance(MonoType("MonoTlsSettings"));
+            settings.GetType().GetProperty("TrustAnchors").SetValue(settings, new X509CertificateCollection(authorities));
+            object provider = MonoType("MonoTlsProviderFactory").GetMethod("GetProvider", Type.EmptyTypes).Invoke(null, null);
+            object stream = MonoType("MonoTlsProvider").GetMethod("CreateSslStream").Invoke(provider, new[] { inner, false, settings });
+            return (SslStream)MonoType("IMonoSslStream").GetProperty("SslStream").GetValue(stream);
+        }
+
+        static Type MonoType(string name) =>
+            Type.GetType("Mono.Security.Interface." + name + ", Mono.Security, Version=4.0.0.0, PublicKeyToken=0738eb9f132ed756") ??
+            throw new NotSupportedException("CaPem needs Mono.Security.Interface, which was stripped: keep it in link.xml");
+
+        // .NET Standard 2.0 cannot be given other roots. So this builds the chain with any root, and then looks which one it has.
+        static bool IsIssuedBy(X509Certificate2[] authorities, X509Certificate certificate, X509Chain sent, SslPolicyErrors errors) {
+            if ((errors & ~SslPolicyErrors.RemoteCertificateChainErrors) != 0) return false; // there is none, or it is for another name
+            using (var chain = new X509Chain()) {
+                chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
+                chain.ChainPolicy.VerificationFlags = X509VerificationFlags.AllowUnknownCertificateAuthority;
+                chain.ChainPolicy.ExtraStore.AddRange(authorities);
+                if (sent != null) chain.ChainPolicy.ExtraStore.AddRange(sent.ChainPolicy.ExtraStore);
+                chain.Build(new X509Certificate2(certificate));
+
+                var root = chain.ChainElements.Cast<X509ChainElement>().LastOrDefault()?.Certificate;
+                bool isSound = chain.ChainStatus.All(status => (status.Status & ~X509ChainStatusFlags.UntrustedRoot) == 0);
+                return isSound && root != null && authorities.Any(authority => authority.RawData.SequenceEqual(root.RawData));
             }
         }
     }
@@ -1237,12 +1430,45 @@ namespace Gamed {
 
         readonly ConcurrentQueue<Frame> unread = new ConcurrentQueue<Frame>();
         readonly SemaphoreSlim space = new SemaphoreSlim(MaxUnread);
+        readonly Stream stream;
+        readonly object writeLock = new object(); // a WebSocket's reader writes too
         Task writing = Task.CompletedTask;
         volatile bool isClosed;
+        volatile bool hasNewBytes; // since the last TryRead
+
+        protected byte[] Input = new byte[4096];
+        protected int Start, End; // of the bytes that are read and not yet returned
+
+        protected ReadAheadSocket(Stream connection) {
+            stream = connection;
+        }
 
         protected abstract Task<byte[]> ReadFrame();
-        protected abstract Task WriteFrame(byte[] frame);
-        protected abstract void Dispose();
+        protected abstract byte[] Delimit(byte[] frame);
+
+        protected async Task ReadMore() {
+            if (End - Start > MaxInput) throw TooLong();
+            Buffer.BlockCopy(Input, Start, Input, 0, End -= Start);
+            Start = 0;
+            if (End == Input.Length) Array.Resize(ref Input, 2 * End);
+            int n = await stream.ReadAsync(Input, End, Input.Length - End).ConfigureAwait(false);
+            End += n > 0 ? n : throw new EndOfStreamException("the connection was closed");
+            hasNewBytes = true;
+        }
+
+        protected async Task<byte[]> Read(long length) {
+            if (length > MaxInput || length < 0) throw TooLong();
+            while (End - Start < length) await ReadMore().ConfigureAwait(false);
+            var bytes = new byte[length];
+            Buffer.BlockCopy(Input, Start, bytes, 0, bytes.Length);
+            Start += bytes.Length;
+            return bytes;
+        }
+
+        protected async Task<long> ReadNumber(int size) =>
+            (await Read(size).ConfigureAwait(false)).Aggregate(0L, (n, next) => n << 8 | next);
+
+        protected static IOException TooLong() => new IOException("a frame of more than " + MaxInput + " bytes");
 
         public async void ReadAhead() {
             try {
@@ -1260,18 +1486,24 @@ namespace Gamed {
             bool hasNext = unread.TryDequeue(out var next);
             frame = next.Bytes;
             waitedMs = Client.Now - next.Arrived;
-            if (!hasNext) return false;
+            bool isAlive = hasNewBytes;
+            hasNewBytes = false;
+            if (!hasNext) return isAlive;
             next.Failure?.Throw();
             space.Release();
             return true;
         }
 
-        public void Write(byte[] frame) => writing = WriteAfter(writing, frame);
+        public void Write(byte[] frame) => WriteRaw(Delimit(frame));
 
-        async Task WriteAfter(Task earlier, byte[] frame) {
+        protected void WriteRaw(byte[] bytes) {
+            lock (writeLock) writing = WriteAfter(writing, bytes);
+        }
+
+        async Task WriteAfter(Task earlier, byte[] bytes) {
             await earlier.ConfigureAwait(false);
             try {
-                await WriteFrame(frame).ConfigureAwait(false);
+                await stream.WriteAsync(bytes, 0, bytes.Length).ConfigureAwait(false);
             } catch (Exception) {
                 // Reading fails too, after the frames that have arrived. A GOAWAY among them says more than this exception.
             }
@@ -1288,7 +1520,7 @@ namespace Gamed {
 
         void DisposeQuietly() {
             try {
-                Dispose();
+                stream.Dispose();
             } catch (IOException) {
                 // TLS could not say goodbye on a dead connection.
             }
@@ -1296,80 +1528,86 @@ namespace Gamed {
     }
 
     sealed class StreamSocket : ReadAheadSocket {
-        readonly Stream stream;
         readonly bool isText;
-        byte[] input = new byte[4096];
-        int start, end; // of the bytes that are read and not yet returned
 
-        public StreamSocket(Stream connection, bool text) {
-            stream = connection;
+        public StreamSocket(Stream connection, bool text) : base(connection) {
             isText = text;
         }
 
         protected override async Task<byte[]> ReadFrame() {
-            while (true) {
-                int from = isText ? start : start + 4, length = FrameLength();
-                if (length > MaxInput || end - start > MaxInput) throw new IOException("a frame of more than " + MaxInput + " bytes");
-                if (length >= 0 && from + length <= end) {
-                    var frame = new byte[length];
-                    Buffer.BlockCopy(input, from, frame, 0, length);
-                    start = from + length;
-                    return frame;
-                }
-                Buffer.BlockCopy(input, start, input, 0, end -= start);
-                start = 0;
-                if (end == input.Length) Array.Resize(ref input, 2 * end);
-                int n = await stream.ReadAsync(input, end, input.Length - end).ConfigureAwait(false);
-                end += n > 0 ? n : throw new EndOfStreamException("the connection was closed");
-            }
+            if (!isText) return await Read(await ReadNumber(4).ConfigureAwait(false)).ConfigureAwait(false);
+            int lineEnd;
+            while ((lineEnd = Array.IndexOf(Input, (byte)'\n', Start, End - Start)) < 0) await ReadMore().ConfigureAwait(false);
+            return await Read(lineEnd + 1 - Start).ConfigureAwait(false);
         }
 
-        // Returns the length of the next frame, or a negative number if more bytes are needed to tell.
-        int FrameLength() {
-            if (isText) {
-                int lineEnd = Array.IndexOf(input, (byte)'\n', start, end - start);
-                return lineEnd < 0 ? -1 : lineEnd + 1 - start;
-            }
-            if (end - start < 4) return -1;
-            return input[start] > 0 ? int.MaxValue : input[start + 1] << 16 | input[start + 2] << 8 | input[start + 3];
-        }
-
-        protected override Task WriteFrame(byte[] frame) {
+        protected override byte[] Delimit(byte[] frame) {
             var length = new byte[] { 0, (byte)(frame.Length >> 16), (byte)(frame.Length >> 8), (byte)frame.Length };
-            var bytes = (isText ? frame.Concat(new[] { (byte)'\n' }) : length.Concat(frame)).ToArray();
-            return stream.WriteAsync(bytes, 0, bytes.Length);
+            return (isText ? frame.Concat(new[] { (byte)'\n' }) : length.Concat(frame)).ToArray();
         }
-
-        protected override void Dispose() => stream.Dispose();
     }
 
+    // The client's side of RFC 6455, without compression. ClientWebSocket opens its own socket, so it has neither Connect's race nor CaPem.
     sealed class MessageSocket : ReadAheadSocket {
-        readonly ClientWebSocket socket = new ClientWebSocket();
-        readonly byte[] piece = new byte[4096];
-        WebSocketMessageType type;
+        const int Text = 1, Binary = 2, Closing = 8, Ping = 9, Pong = 10;
+        const int Final = 0x80, Reserved = 0x70, Masked = 0x80;
+        const int MaxHeadBytes = 16 << 10; // of the response to the upgrade
 
-        public static async Task<ReadAheadSocket> Connect(Uri url, bool isText) {
-            var opened = new MessageSocket { type = isText ? WebSocketMessageType.Text : WebSocketMessageType.Binary };
-            opened.socket.Options.KeepAliveInterval = TimeSpan.Zero; // the protocol has its own heartbeat
-            await opened.socket.ConnectAsync(url, CancellationToken.None).ConfigureAwait(false);
-            return opened;
+        static readonly RandomNumberGenerator Entropy = RandomNumberGenerator.Create();
+        readonly int opcode;
+
+        public MessageSocket(Stream connection, bool isText) : base(connection) {
+            opcode = isText ? Text : Binary;
+        }
+
+        public static async Task Upgrade(Stream stream, Uri url) {
+            var request = Encoding.UTF8.GetBytes("GET " + url.PathAndQuery + " HTTP/1.1\r\nHost: " + url.Authority + "\r\n" +
+                "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n" +
+                "Sec-WebSocket-Key: " + Convert.ToBase64String(RandomBytes(16)) + "\r\n\r\n");
+            await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
+
+            // The server sends no frame before HELLO, so this reads nothing beyond the response.
+            string head = "";
+            for (var piece = new byte[1024]; !head.Contains("\r\n\r\n") && head.Length < MaxHeadBytes;) {
+                int n = await stream.ReadAsync(piece, 0, piece.Length).ConfigureAwait(false);
+                head += n > 0 ? Encoding.ASCII.GetString(piece, 0, n) : throw new EndOfStreamException("the connection was closed");
+            }
+            string status = head.Split('\r')[0];
+            if (status.Split(' ').ElementAtOrDefault(1) != "101") throw new IOException("the WebSocket was refused: " + status);
+        }
+
+        static byte[] RandomBytes(int count) {
+            var bytes = new byte[count];
+            lock (Entropy) Entropy.GetBytes(bytes);
+            return bytes;
         }
 
         protected override async Task<byte[]> ReadFrame() {
             var message = new MemoryStream();
             while (message.Length <= MaxInput) {
-                var result = await socket.ReceiveAsync(new ArraySegment<byte>(piece), CancellationToken.None).ConfigureAwait(false);
-                if (result.MessageType == WebSocketMessageType.Close) throw new EndOfStreamException("the WebSocket was closed");
-                message.Write(piece, 0, result.Count);
-                if (result.EndOfMessage) return message.ToArray();
+                var head = await Read(2).ConfigureAwait(false);
+                if ((head[0] & Reserved) != 0 || (head[1] & Masked) != 0) throw new IOException("no WebSocket frame of a server");
+                long length = head[1] < 126 ? head[1] : await ReadNumber(head[1] == 126 ? 2 : 8).ConfigureAwait(false);
+                var data = await Read(length).ConfigureAwait(false);
+
+                int kind = head[0] & 15;
+                if (kind == Closing) throw new EndOfStreamException("the WebSocket was closed");
+                if (kind == Ping) WriteRaw(Delimit(data, Pong));
+                if (kind > Closing) continue;
+                message.Write(data, 0, data.Length);
+                if ((head[0] & Final) != 0) return message.ToArray();
             }
-            throw new IOException("a frame of more than " + MaxInput + " bytes");
+            throw TooLong();
         }
 
-        protected override Task WriteFrame(byte[] frame) =>
-            socket.SendAsync(new ArraySegment<byte>(frame), type, true, CancellationToken.None);
+        protected override byte[] Delimit(byte[] frame) => Delimit(frame, opcode);
 
-        protected override void Dispose() => socket.Dispose();
+        static byte[] Delimit(byte[] data, int kind) {
+            var length = data.Length < 126 ? new[] { Masked | data.Length } : new[] { Masked | 126, data.Length >> 8, data.Length & 255 };
+            var mask = RandomBytes(4);
+            var head = new[] { Final | kind }.Concat(length).Select(n => (byte)n);
+            return head.Concat(mask).Concat(data.Select((b, i) => (byte)(b ^ mask[i % 4]))).ToArray();
+        }
     }
 
     // ---- codecs, without reflection: Unity strips what reflection needs ----

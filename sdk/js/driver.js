@@ -65,6 +65,7 @@ function app(connect, report) {
     link: (number, token) => answer(number, client.link(token)),
     erase: (number) => answer(number, client.erase()),
     clock: () => report("clock", Math.round((client.serverTime() - Date.now()) / 1000)),
+    reconnect: () => client.reconnect(),
     close: () => client.close(),
     inside: (kind, ...steps) => {
       planned[kind] = steps;

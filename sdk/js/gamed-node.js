@@ -1,40 +1,148 @@
-// The JavaScript client of gamed for Node: gamed.js plus TCP and TLS. package.json selects this file in Node, so that a bundler for
+// The JavaScript client of gamed for Node: gamed.js on Node's sockets. package.json selects this file in Node, so that a bundler for
 // browsers or phones never sees Node's modules.
+import crypto from "node:crypto";
+import dns from "node:dns/promises";
+import http from "node:http";
 import net from "node:net";
 import tls from "node:tls";
+import zlib from "node:zlib";
 import { Client } from "./gamed.js";
 
 export * from "./gamed.js";
 
 const MAX_FRAME_BYTES = 1 << 20;
+const ATTEMPT_DELAY_MS = 250; // the head start of each IP address over the next
 
-/** Connects a player. "HOST:PORT" and "tls://HOST:PORT" use TCP. https, http, wss and ws use WebSocket, which needs Node 22. */
+/** Connects a player. "HOST:PORT" and "tls://HOST:PORT" use TCP. https, http, wss and ws use WebSocket. */
 export function connect(addresses, options) {
-  return new Client([].concat(addresses), options || {}, dialTCP);
+  return new Client([].concat(addresses), options || {}, { dial, post });
 }
 
-function dialTCP({ host, port, isSecure, isText }, on) {
-  const target = { host: host.replace(/^\[|\]$/g, ""), port: Number(port) }; // an IPv6 address has brackets
-  const socket = isSecure ? tls.connect({ ...target, servername: net.isIP(target.host) ? undefined : host }) : net.connect(target);
-  const framing = isText ? lines : lengthPrefixed;
-  let rest = Buffer.alloc(0); // a frame may come in pieces
+// ---- sockets ----
 
-  socket.setNoDelay(true);
-  socket.on(isSecure ? "secureConnect" : "connect", () => on.open());
-  socket.on("data", (bytes) => {
-    rest = Buffer.concat([rest, bytes]);
-    for (let cut; (cut = framing.cut(rest)); rest = rest.subarray(cut.end)) on.frame(cut.frame);
-    if (rest.length > MAX_FRAME_BYTES) on.close("a frame is too long");
+// Connects to the first address of a host that answers (Happy Eyeballs, RFC 8305). Node's own autoSelectFamily drops each attempt when it
+// begins the next, so with a round trip of over 250 ms it can reach only the last address.
+async function openTCP(host, port, signal) {
+  const found = await dns.lookup(host, { all: true, verbatim: true });
+  const families = [true, false].map((isFirst) => found.filter(({ family }) => (family === found[0].family) === isFirst));
+  const waiting = found.flatMap((_, i) => [families[0][i], families[1][i]]).filter(Boolean);
+  const attempts = new Set();
+  let timer;
+
+  return new Promise((resolve, reject) => {
+    const finish = (winner, error) => {
+      clearTimeout(timer);
+      attempts.delete(winner);
+      for (const loser of attempts) loser.destroy();
+      attempts.clear();
+      if (winner) resolve(winner);
+      else reject(error);
+    };
+    const tryNext = () => {
+      clearTimeout(timer);
+      const socket = net.connect({ host: waiting.shift().address, port, noDelay: true });
+      attempts.add(socket);
+      socket.on("connect", () => finish(socket));
+      socket.on("error", (error) => {
+        if (!attempts.delete(socket)) return;
+        if (waiting.length) tryNext();
+        else if (!attempts.size) finish(null, error);
+      });
+      if (waiting.length) timer = setTimeout(tryNext, ATTEMPT_DELAY_MS);
+    };
+    signal.addEventListener("abort", () => finish(null, signal.reason));
+    if (signal.aborted) finish(null, signal.reason);
+    else tryNext();
   });
-  socket.on("error", (error) => on.close(error));
-  socket.on("close", () => on.close("the connection was closed"));
+}
 
+// Returns a socket that is ready, with TLS if the target wants it. The signal destroys it.
+async function open({ host, port, isSecure }, signal) {
+  const name = host.replace(/^\[|\]$/g, ""); // an IPv6 address has brackets
+  const tcp = await openTCP(name, Number(port) || (isSecure ? 443 : 80), signal);
+  const socket = isSecure ? tls.connect({ socket: tcp, host: name, servername: net.isIP(name) ? undefined : name }) : tcp;
+  signal.addEventListener("abort", () => socket.destroy());
+  if (signal.aborted) socket.destroy();
+  if (isSecure) await new Promise((resolve, reject) => socket.on("secureConnect", resolve).on("error", reject).on("close", reject));
+  return socket;
+}
+
+function request(socket, { host, port, path }, method, headers) {
+  const authority = host + (port && ":" + port);
+  return http.request({ createConnection: () => socket, method, path: encodeTarget(path), headers: { Host: authority, ...headers } });
+}
+
+const encodeTarget = (path) => path.replace(/[^!-~]+/g, encodeURI);
+
+async function post(target, { headers, body, signal }) {
+  const socket = await open(target, signal);
+  try {
+    const response = await new Promise((resolve, reject) => {
+      request(socket, target, "POST", headers).on("response", resolve).on("error", reject).end(body);
+    });
+    let text = "";
+    for await (const piece of response.setEncoding("utf8")) text += piece;
+    return { status: response.statusCode, text };
+  } finally {
+    socket.destroy();
+  }
+}
+
+// Makes a WebSocket of a socket, and returns the bytes that have followed the response.
+function upgrade(socket, target) {
+  const headers = {
+    Connection: "Upgrade",
+    Upgrade: "websocket",
+    "Sec-WebSocket-Key": crypto.randomBytes(16).toString("base64"),
+    "Sec-WebSocket-Version": "13",
+    "Sec-WebSocket-Extensions": "permessage-deflate; server_no_context_takeover",
+  };
+  return new Promise((resolve, reject) => {
+    request(socket, { ...target, path: (target.path || "/") + target.query }, "GET", headers)
+      .on("upgrade", (_response, _socket, rest) => resolve(rest))
+      .on("response", ({ statusCode, statusMessage }) => reject(new Error(`the WebSocket was refused: ${statusCode} ${statusMessage}`)))
+      .on("error", reject)
+      .end();
+  });
+}
+
+function dial(target, on) {
+  const opening = new AbortController();
+  let socket, framing, rest; // a frame may come in pieces
+
+  const take = (bytes) => {
+    if (bytes.length) on.bytes();
+    rest = Buffer.concat([rest, bytes]);
+    try {
+      for (let cut; (cut = framing.cut(rest)); rest = rest.subarray(cut.end)) {
+        if (cut.frame !== undefined) on.frame(cut.frame);
+      }
+      if (rest.length > MAX_FRAME_BYTES) throw new Error("a frame is too long");
+    } catch (error) {
+      on.close(error);
+    }
+  };
+  const begin = async () => {
+    const opened = await open(target, opening.signal);
+    rest = target.isWeb ? await upgrade(opened, target) : Buffer.alloc(0);
+    framing = target.isWeb ? new WebSocketFraming(opened, target.isText) : target.isText ? lines : lengthPrefixed;
+    socket = opened.on("data", take);
+    socket.on("error", (error) => on.close(error));
+    socket.on("close", () => on.close("the connection was closed"));
+    socket.on("end", () => on.close("the connection was closed"));
+    on.open();
+    take(Buffer.alloc(0));
+  };
+
+  begin().catch((error) => on.close(error || "the connection was closed"));
   return {
     write: (frame) => socket.write(framing.delimit(frame)),
-    close: () => (socket.connecting ? socket.destroy() : socket.end().unref()),
+    close: () => (socket ? socket.end().unref() : opening.abort()),
   };
 }
 
+// ---- framings ----
+//
 // A framing separates the frames in a stream. `cut` returns the first frame and where it ends, or null if it is incomplete.
 
 const lines = {
@@ -53,9 +161,57 @@ const lengthPrefixed = {
   },
   cut(bytes) {
     if (bytes.length < 4) return null;
-    // A length beyond the limit gives an empty frame, which fails at once.
-    if (bytes.readUInt32BE(0) > MAX_FRAME_BYTES) return { frame: bytes.subarray(0, 0), end: bytes.length };
+    if (bytes.readUInt32BE(0) > MAX_FRAME_BYTES) throw new Error("a frame is too long");
     const end = 4 + bytes.readUInt32BE(0);
     return end <= bytes.length ? { frame: bytes.subarray(4, end), end } : null;
   },
 };
+
+const [TEXT, BINARY, CLOSE, PING, PONG] = [1, 2, 8, 9, 10];
+const [FINAL, COMPRESSED, RESERVED, MASKED] = [0x80, 0x40, 0x30, 0x80];
+
+// The client's side of RFC 6455. Node's own WebSocket shows only whole messages, so a long one on a slow link would look like silence.
+class WebSocketFraming {
+  constructor(socket, isText) {
+    this._socket = socket;
+    this._isText = isText;
+    this._message = Buffer.alloc(0); // the fragments so far
+    this._isCompressed = false;
+  }
+
+  delimit(frame, opcode = this._isText ? TEXT : BINARY) {
+    const data = Buffer.from(frame);
+    const length = data.length < 126 ? [MASKED | data.length] : [MASKED | 126, data.length >> 8, data.length & 255]; // at most 64 KiB
+    const mask = crypto.randomBytes(4);
+    return Buffer.concat([Buffer.from([FINAL | opcode, ...length]), mask, data.map((byte, i) => byte ^ mask[i % 4])]);
+  }
+
+  // The result has no frame after a control message, or a fragment that is not the last.
+  cut(bytes) {
+    if (bytes.length < 2) return null;
+    const [first, short] = bytes;
+    if (first & RESERVED || short & MASKED) throw new Error("no WebSocket frame of a server");
+    const start = { 126: 4, 127: 10 }[short] || 2;
+    if (bytes.length < start) return null;
+    const length = short < 126 ? short : bytes.subarray(2, start).reduce((sum, byte) => 256 * sum + byte, 0);
+    if (this._message.length + length > MAX_FRAME_BYTES) throw new Error("a frame is too long");
+    const end = start + length;
+    return end <= bytes.length ? { frame: this._take(first, bytes.subarray(start, end)), end } : null;
+  }
+
+  _take(first, data) {
+    const opcode = first & 15;
+    if (opcode === CLOSE) throw new Error("the WebSocket was closed");
+    if (opcode === PING) this._socket.write(this.delimit(data, PONG));
+    if (opcode > CLOSE) return undefined;
+
+    if (opcode) this._isCompressed = Boolean(first & COMPRESSED);
+    this._message = Buffer.concat([this._message, data]);
+    if (!(first & FINAL)) return undefined;
+
+    const options = { finishFlush: zlib.constants.Z_SYNC_FLUSH, maxOutputLength: MAX_FRAME_BYTES };
+    const message = this._isCompressed ? zlib.inflateRawSync(this._message, options) : this._message;
+    this._message = Buffer.alloc(0);
+    return this._isText ? message.toString() : message;
+  }
+}

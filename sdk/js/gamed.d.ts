@@ -14,15 +14,18 @@ export interface Options {
   msgpack?: boolean;
   /** "last" resumes the player's last session, for example after a page reload or an app restart. */
   session?: "last";
-  /** The call timeout in ms, including reconnects. Default 30,000. */
+  /** The call timeout in ms, including reconnects. Default 30,000. Once a call has been sent, suspended time does not count. */
   timeout?: number;
 }
 
 export interface Events {
   /** A node accepted the login. If `resumed` is false, the session is new, and the client rejoins its topics automatically. */
   connected: { resumed: boolean; node: string; degraded: boolean };
-  /** The connection dropped, or its node stopped responding (detected within 6 s for a player in play). The client tries another node. */
+  /** The connection dropped, or the client has left a silent node. It tries another node. */
   reconnecting: GamedError;
+  /** true: the node has stopped responding, which is detected within 6 s during a call or for a player in play. The client keeps the
+   * connection until it has another. Then "reconnecting" follows, or this event with false if the node responds again. */
+  silent: boolean;
   /** A connection attempt, the renewal of a guest's token or a room's resynchronization failed. The client continues.
    * `code` is "connect", "token" or the server's. */
   error: GamedError;
@@ -76,6 +79,8 @@ export class Client {
   /** Deletes the player in all games. The client shuts down with the event "lost". It also works after that event, for example for a banned
    * player. Rejects with "forbidden" unless the server has --self-erase. After "timeout" it is safe to retry. */
   erase(): Promise<void>;
+  /** Replaces the connection at once, and resumes the session. Call it when the device's network has changed. */
+  reconnect(): void;
   /** Closes the client permanently: the session ends, and the player leaves all topics. */
   close(): void;
 }

@@ -26,6 +26,8 @@ const STABLE_MS = 5000; // a connection that lived so long was a good one: the n
 const MAX_PAUSE_MS = 5000; // the longest pause between two attempts
 const TICK_MS = 250; // how often deadlines are checked
 const STALL_MS = 1000; // a longer gap between two ticks means that the app has blocked, or the device has slept
+const KEEPALIVE = 4 / 3; // after so many heartbeats without a frame of its own the client pings: the server's PING may be queued
+const MAX_VIEW_STARTS = 3; // a view that has begun more often no longer extends its join, which would otherwise never end
 const SLOW_PONG_MS = 300; // a PONG that takes longer may have waited for the app, not for the network
 const HELLO_BYTES = 15000; // for the token and the offsets; the server takes 16 KiB
 const FRAME_BYTES = 65500; // the server takes 64 KiB; the rest is for the ref
@@ -67,11 +69,11 @@ export async function fetchConfig(url) {
 }
 
 export class Client {
-  constructor(addresses, options, dialTCP) {
+  constructor(addresses, options, network = WEB_NETWORK) {
     if (!addresses.length) throw new Error("connect: no address");
     addresses = addresses.map(normalize);
-    if (addresses.some(isWeb) && typeof WebSocket !== "function") {
-      throw new Error('connect: WebSocket is missing; use Node 22, or node --experimental-websocket. gamed-node.js needs neither for tls://HOST:PORT');
+    if (network === WEB_NETWORK && typeof WebSocket !== "function") {
+      throw new Error("connect: WebSocket is missing; in Node, import gamed-node.js");
     }
     if (options.msgpack && (typeof TextEncoder !== "function" || typeof TextDecoder !== "function")) {
       throw new Error("connect: msgpack needs TextEncoder and TextDecoder; add a polyfill, or use JSON");
@@ -86,7 +88,7 @@ export class Client {
     this.latency = NaN; // of the last PING, in ms
     this.staleCasts = 0; // how many waiting casts were dropped for newer ones
     this._options = options;
-    this._dialTCP = dialTCP;
+    this._network = network;
     this._codec = options.msgpack ? msgpack : json;
     this._book = new AddressBook(addresses);
     this._pace = new Pace();
@@ -110,12 +112,13 @@ export class Client {
     this._clock = Date.now() - now(); // the server's time minus now()
     this._hasClock = false; // a PONG has set it
     this._lastTick = { at: now(), wall: Date.now(), wasSkipped: false };
+    this._lastRun = { at: now(), wall: Date.now() }; // see _noteSuspension
     this._tickTimer = setInterval(() => this._tick(), TICK_MS);
     this._dialTimer = setTimeout(() => this._dial(), 0); // so that the caller can add listeners first
     this._flushTimer = undefined;
   }
 
-  /** Calls `listener` for "connected", "reconnecting", "error", "lost" and "push" events. See gamed.d.ts for their arguments. */
+  /** Calls `listener` for "connected", "reconnecting", "silent", "error", "lost" and "push" events. gamed.d.ts has their arguments. */
   on(event, listener) {
     this._listeners.set(event, [...(this._listeners.get(event) || []), listener]);
     return this;
@@ -132,7 +135,8 @@ export class Client {
     return now() + this._clock;
   }
 
-  /** Sends an event to a topic and resolves with the answer. The call survives reconnects; it fails after `timeout` ms. */
+  /** Sends an event to a topic and resolves with the answer. The call survives reconnects; it fails after `timeout` ms.
+   * Once it has been sent, the time for which the app is suspended does not count. */
   call(topic, event, payload, timeout) {
     return this._begin(topic, event, payload, { timeout });
   }
@@ -157,7 +161,7 @@ export class Client {
   async join(topic, handlers, payload) {
     const answer = this._begin(topic, "join", payload, { handlers: handlers || NO_HANDLERS });
     const room = this._rooms.get(topic);
-    if (isSynced(await answer)) await room._awaitView(this._options.timeout || TIMEOUT_MS);
+    if (isSynced(await answer)) await room._awaitView();
     return room;
   }
 
@@ -199,6 +203,18 @@ export class Client {
     this._end("lost", new GamedError("kicked", "the account was erased"));
   }
 
+  /** Replaces the connection at once, and resumes the session. Call it when the device's network has changed. */
+  reconnect() {
+    if (this._hasEnded()) return;
+    const link = this._link;
+    this._cancelDial();
+    this._hangUp();
+    this._failures = 0;
+    this._book.startWithGiven();
+    this._dialTimer = setTimeout(() => this._dial(), 0);
+    if (link && link.welcomed) this._markDisconnected(new GamedError("connect", "the app has asked for a new connection"));
+  }
+
   /** Leaves for good: the session ends, the player leaves all topics. */
   close() {
     if (this.state === "connected") this._send([BYE]);
@@ -216,16 +232,39 @@ export class Client {
 
   // Repeats a request, which is idempotent, until its response is final.
   async _postAccount(action, fields) {
-    const deadline = now() + (this._options.timeout || TIMEOUT_MS);
+    const deadline = now() + this._timeout();
     for (let attempt = 0; ; attempt++) {
       const address = this.state === "connected" ? this._link.address : this._book.given(attempt);
-      const response = await post(address, `/account/${action}`, { body: JSON.stringify(fields) }, CONNECT_MS)
+      const response = await this._post(address, `/account/${action}`, { body: JSON.stringify(fields) }, CONNECT_MS)
         .then(({ status, text }) => (text.startsWith("{") ? JSON.parse(text) : { message: `${status} ${text.slice(0, 200)}` }))
         .catch((cause) => ({ message: describe(cause) }));
       if (response.player) return response;
       if (![undefined, "unavailable", "rate_limited"].includes(response.code)) throw new GamedError(response.code, response.message);
       if (now() + ACCOUNT_RETRY_MS > deadline) throw new GamedError("timeout", `no answer to ${action}: ${response.message}`);
       await new Promise((resolve) => setTimeout(resolve, ACCOUNT_RETRY_MS));
+    }
+  }
+
+  // Returns the token of a new guest, or a new token for the guest who has the old one.
+  async _fetchGuest(address, old) {
+    const request = old ? { headers: { Authorization: `Bearer ${old}` } } : {};
+    const { status, text } = await this._post(address, "/guest", request, old ? RENEW_TIMEOUT_MS : CONNECT_MS);
+    if (status !== 200) throw new Error(`POST /guest: ${status} ${text.slice(0, 200)}`);
+    return JSON.parse(text).token;
+  }
+
+  // Sends an HTTP request to the player port. The timeout, in ms, includes reading the response.
+  async _post(address, route, request, timeout) {
+    const target = parse(address);
+    const controller = new AbortController();
+    const timer = setTimeout(() => controller.abort(), timeout);
+    try {
+      const path = target.path.replace(/\/$/, "") + route;
+      return await this._network.post({ ...target, path }, { ...request, signal: controller.signal });
+    } catch (error) {
+      throw controller.signal.aborted ? new Error(`POST ${route}: timed out after ${timeout} ms`) : error;
+    } finally {
+      clearTimeout(timer);
     }
   }
 
@@ -247,8 +286,9 @@ export class Client {
     this.token = identity.token || "";
     try {
       link.begun = now();
-      link.socket = this._openSocket(link.address, {
+      link.socket = this._network.dial({ ...parse(link.address), isText: this._codec === json }, {
         open: ifCurrent(() => this._adopt(link, identity)),
+        bytes: ifCurrent(() => this._noteLife()),
         frame: ifCurrent((data) => this._receive(data)),
         close: fail("connect"),
       });
@@ -257,17 +297,12 @@ export class Client {
     }
   }
 
-  _openSocket(address, on) {
-    if (isWeb(address) || !this._dialTCP) return dialWebSocket(webAddress(address), on);
-    return this._dialTCP({ ...parse(address), isSecure: isSecure(address), isText: this._codec === json }, on);
-  }
-
   async _identity(address) {
     const { name, guest } = this._options;
     if (name) return { name };
     const text = await this._ownToken();
     const isExpiredGuest = text === this._expired && claimsOf(text).role === "guest";
-    if (guest && this.state === "connecting" && (!text || isExpiredGuest)) return { token: await fetchGuest(address) };
+    if (guest && this.state === "connecting" && (!text || isExpiredGuest)) return { token: await this._fetchGuest(address) };
     if (!text || typeof text !== "string") throw new Error("the token function returned no text");
     return { token: await this._renewed(text, address) };
   }
@@ -279,7 +314,7 @@ export class Client {
     if (!isDue || !isOldGuestToken(token)) return token;
     this._renewalTriedAt = Date.now();
     try {
-      const fresh = await fetchGuest(address, token);
+      const fresh = await this._fetchGuest(address, token);
       if (claimsOf(fresh).sub !== claimsOf(token).sub) throw new Error("the server returned another guest's token");
       return fresh;
     } catch (cause) {
@@ -316,7 +351,12 @@ export class Client {
   }
 
   _send(frame) {
-    this._link.socket.write(this._codec.encode(frame));
+    this._write(this._codec.encode(frame));
+  }
+
+  _write(data) {
+    this._link.wrote = now();
+    this._link.socket.write(data);
   }
 
   // Drops a connection and plans the next one. `wait` is the pause that the server asked for, in ms.
@@ -382,7 +422,29 @@ export class Client {
 
   // ---- time ----
 
+  _timeout() {
+    return this._options.timeout || TIMEOUT_MS;
+  }
+
+  // Moves the deadlines if the app has not run for a while. A call that was sent gets that time back, because the session may have its
+  // reply. An unsent one expires by the wall clock, even if now() stood still while the device slept. Otherwise yesterday's call would
+  // run today.
+  _noteSuspension() {
+    const last = this._lastRun;
+    this._lastRun = { at: now(), wall: Date.now() };
+    const gap = this._lastRun.at - last.at;
+    const counted = gap > STALL_MS ? gap - TICK_MS : 0;
+    const uncounted = this._lastRun.wall - last.wall - gap;
+    if (!counted && uncounted <= STALL_MS) return;
+    for (const room of this._rooms.values()) room._viewDeadline += counted;
+    for (const call of this._calls) {
+      if (call.ref) call.deadline += counted;
+      else if (uncounted > STALL_MS) call.deadline -= uncounted;
+    }
+  }
+
   _tick() {
+    this._noteSuspension();
     const last = this._lastTick;
     const gap = now() - last.at;
     const hasClockJumped = Math.abs(Date.now() - last.wall - gap) > STALL_MS;
@@ -402,6 +464,7 @@ export class Client {
       const why = this._failure ? `; the last connection failed: ${this._failure.message}` : "";
       this._settle(call, call.refusal || new GamedError("timeout", `no answer to ${call.topic} ${call.event}${why}`));
     }
+    for (const room of this._rooms.values()) room._expireWaits();
     this._flush();
   }
 
@@ -423,10 +486,12 @@ export class Client {
     if (link.silence) {
       if (now() - link.received > 2 * link.heartbeat) this._reconnect(link, link.silence);
     } else if (!link.pinged) {
-      if (overdue > PULSE_PING_MS || now() - link.heard > (isWaiting ? SILENCE_MS : link.heartbeat)) this._ping();
+      const isQuiet = now() - link.heard > (isWaiting ? SILENCE_MS : link.heartbeat);
+      if (isQuiet || overdue > PULSE_PING_MS || now() - link.wrote > KEEPALIVE * link.heartbeat) this._ping();
     } else if (hasBrokenPromise || now() - link.pinged > (isWaiting ? PATIENCE_MS : link.heartbeat)) {
       link.silence = new GamedError("connect", `${link.address}: the server is silent`);
       this._planDial(link, link.silence);
+      this._emit("silent", true);
     }
   }
 
@@ -454,12 +519,22 @@ export class Client {
 
   // ---- frames ----
 
-  _receive(data) {
+  // Any bytes show that the node is alive: on a slow link one frame can take many seconds.
+  _noteLife() {
     const link = this._link;
-    if (link.silence) this._cancelDial();
-    link.silence = null;
     link.heard = link.received = now();
     link.pinged = this._silentAttempts = 0;
+    if (!link.silence) return;
+    link.silence = null;
+    this._cancelDial();
+    this._emit("silent", false);
+  }
+
+  _receive(data) {
+    const link = this._link;
+    this._noteLife();
+    if (this._link !== link) return; // a listener has closed the client
+    this._noteSuspension();
     try {
       const [kind, ...fields] = this._codec.decode(data);
       if (kind === WELCOME) this._welcome(fields[0]);
@@ -569,25 +644,28 @@ export class Client {
     });
   }
 
-  _prepare(topic, event, payload = {}, timeout = this._options.timeout || TIMEOUT_MS) {
+  _prepare(topic, event, payload = {}, timeout = this._timeout()) {
     if (this._hasEnded()) throw new GamedError("closed", `the client has ended: ${this._failure.message}`);
     // The server ends the session of a client that sends such frames.
     if (typeof topic !== "string" || typeof event !== "string") throw new GamedError("invalid", "topic and event must be strings");
     const body = this._codec.body(topic, event, payload);
     const size = byteLength(body);
     if (size > FRAME_BYTES) throw new GamedError("frame_too_large", "a call has 64 KB at most");
+    this._noteSuspension();
     return { topic, event, body, size, ref: 0, isSent: false, retryAt: 0, deadline: now() + timeout, resolve() {}, reject() {} };
   }
 
   // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is answered.
   _flush() {
     if (this.state !== "connected") return;
+    this._noteSuspension();
     const heldTopics = new Set();
     const open = this._calls.filter((call) => call.isSent);
     let bytes = open.reduce((sum, call) => sum + call.size, 0);
     let wakeAt = Infinity;
     for (let i = 0; i < this._calls.length; i++) {
       const call = this._calls[i];
+      if (!call.ref && call.deadline <= now()) continue; // the next tick fails it
       if (!call.isSent && !heldTopics.has(call.topic)) {
         if (call.retryAt > now()) {
           wakeAt = Math.min(wakeAt, call.retryAt);
@@ -633,7 +711,7 @@ export class Client {
     if (!call.ref && !call.isCast) Object.assign(call, { ref: ++this._ref, attempt: this._attempt });
     call.isSent = true;
     this._pace.charge();
-    this._link.socket.write(this._codec.call(call.ref, call.body));
+    this._write(this._codec.call(call.ref, call.body));
   }
 
   // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
@@ -718,7 +796,10 @@ export class Client {
       }
     }
     if (isMember || open.length) return;
-    if (!room._isWanted) return void this._rooms.delete(room.topic);
+    if (!room._isWanted) {
+      this._rooms.delete(room.topic);
+      return room._endWaits();
+    }
     const rejoin = { ...this._prepare(room.topic, "join"), ...room._join, room, isRejoin: true };
     this._calls.unshift(rejoin); // before the calls that need it
   }
@@ -738,6 +819,8 @@ export class Room {
     this._mirror = new Mirror();
     this._isAsking = false; // for the whole view
     this._waits = []; // of joins, for the first view
+    this._viewDeadline = 0; // for those joins; each part of the view extends it
+    this._viewStarts = 0; // how often a view in several parts has begun since then
   }
 
   call(event, payload) {
@@ -762,7 +845,7 @@ export class Room {
     if (!this._isWanted) return;
     if (!this._mirror.fits(push)) return this._askForView();
     const changes = this._mirror.take(push);
-    if (!changes) return;
+    if (!changes) return this._extendWaits(push);
     this.state = this._mirror.view;
     this._endWaits();
     if (push.from === undefined) this._deliver("state", this.state);
@@ -778,17 +861,23 @@ export class Room {
       .then(() => (this._isAsking = false));
   }
 
-  _awaitView(timeout) {
+  _awaitView() {
     if (this._mirror.view || !this._isWanted) return undefined;
     if (this._ending) throw this._ending;
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new GamedError("timeout", `the state of ${this.topic} did not come`)), timeout);
-      this._waits.push((error) => {
-        clearTimeout(timer);
-        if (error) reject(error);
-        else resolve();
-      });
-    });
+    if (this._client._hasEnded()) throw this._client._failure;
+    this._viewDeadline = now() + this._client._timeout();
+    this._viewStarts = 0;
+    return new Promise((resolve, reject) => this._waits.push((error) => (error ? reject(error) : resolve())));
+  }
+
+  _extendWaits({ part }) {
+    if (!part) this._viewStarts++;
+    if (this._viewStarts <= MAX_VIEW_STARTS) this._viewDeadline = now() + this._client._timeout();
+  }
+
+  _expireWaits() {
+    if (!this._waits.length || this._viewDeadline > now()) return;
+    this._endWaits(new GamedError("timeout", `the state of ${this.topic} did not come`));
   }
 
   _endWaits(error) {
@@ -947,6 +1036,11 @@ class AddressBook {
     this._isLearnedDue = true;
   }
 
+  startWithGiven() {
+    this._round = [...this._given];
+    this._isLearnedDue = true;
+  }
+
   peek() {
     if (this._round.length) return this._round[0];
     const learned = this._isLearnedDue ? this._takeLearned() : undefined;
@@ -1042,7 +1136,8 @@ function normalize(address) {
 // Returns the parts of a normalized address. Without a port, TCP uses gamed's, and WebSocket that of HTTP.
 function parse(address) {
   const [, , host, port = isWeb(address) ? "" : "7300", path = ""] = ADDRESS.exec(address);
-  return { host, port, path };
+  const [query = ""] = /\?.*/.exec(address) || [];
+  return { address, host, port, path, query, isWeb: isWeb(address), isSecure: isSecure(address) };
 }
 
 // A node accepts WebSocket on its TCP port, so HOST:PORT and tls://HOST:PORT also work on a platform without TCP.
@@ -1050,22 +1145,6 @@ function webAddress(address) {
   if (isWeb(address)) return address;
   const { host, port } = parse(address);
   return `${isSecure(address) ? "wss" : "ws"}://${host}:${port}`;
-}
-
-// Sends an HTTP request to the player port. The timeout, in ms, includes reading the response.
-async function post(address, route, request, timeout) {
-  const { host, port, path } = parse(address);
-  const url = `${isSecure(address) ? "https" : "http"}://${host}${port && ":" + port}${path.replace(/\/$/, "")}${route}`;
-  const controller = new AbortController();
-  const timer = setTimeout(() => controller.abort(), timeout);
-  try {
-    const response = await fetch(url, { method: "POST", signal: controller.signal, ...request });
-    return { status: response.status, text: await response.text() };
-  } catch (error) {
-    throw controller.signal.aborted ? new Error(`POST ${route}: timed out after ${timeout} ms`) : error;
-  } finally {
-    clearTimeout(timer);
-  }
 }
 
 function claimsOf(token) {
@@ -1088,16 +1167,17 @@ function isOldGuestToken(token) {
   return role === "guest" && !iss && Date.now() - iat * 1000 > renewalInterval(token);
 }
 
-// Returns the token of a new guest, or a new token for the guest who has the old one.
-async function fetchGuest(address, old) {
-  const request = old ? { headers: { Authorization: `Bearer ${old}` } } : {};
-  const { status, text } = await post(address, "/guest", request, old ? RENEW_TIMEOUT_MS : CONNECT_MS);
-  if (status !== 200) throw new Error(`POST /guest: ${status} ${text.slice(0, 200)}`);
-  return JSON.parse(text).token;
+// The client's access to the network in a browser. gamed-node.js has another. A target is what `parse` returns.
+const WEB_NETWORK = { dial: dialWebSocket, post };
+
+async function post({ host, port, path, isSecure }, request) {
+  const response = await fetch(`${isSecure ? "https" : "http"}://${host}${port && ":" + port}${path}`, { method: "POST", ...request });
+  return { status: response.status, text: await response.text() };
 }
 
-function dialWebSocket(url, on) {
-  const socket = new WebSocket(url);
+// A browser shows only whole messages, so this never calls on.bytes.
+function dialWebSocket({ address }, on) {
+  const socket = new WebSocket(webAddress(address));
   socket.binaryType = "arraybuffer";
   socket.onopen = () => on.open();
   socket.onmessage = ({ data }) => on.frame(typeof data === "string" ? data : new Uint8Array(data));

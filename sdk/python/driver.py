@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import ssl
 import sys
 import time
 
@@ -56,6 +57,8 @@ class App:
 
         if tokens:
             options["token"] = next_token
+        if "ca" in options:
+            options["tls"] = ssl.create_default_context(cafile=options.pop("ca"))
         if options.pop("errors", False):
             options["on_error"] = lambda error: self.see("error", str(error))
         try:
@@ -96,6 +99,9 @@ class App:
 
     def clock(self):
         self.report("clock", round(self.client.server_time() - time.time()))
+
+    def reconnect(self):
+        self.client.reconnect()
 
     def close(self):
         soon(self.client.close())

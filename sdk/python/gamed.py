@@ -38,6 +38,9 @@ STABLE = 5.0  # a connection that lived so long was a good one: the next reconne
 MAX_PAUSE = 5.0  # the longest pause between two attempts
 TICK = 0.25  # how often deadlines are checked
 STALL = 1.0  # a longer gap between two ticks means that the app has blocked, or the device has slept
+KEEPALIVE = 4 / 3  # after so many heartbeats without a frame of its own the client pings: the server's PING may be queued
+MAX_VIEW_STARTS = 3  # a view that has begun more often no longer extends its join, which would otherwise never end
+ATTEMPT_DELAY = 0.25  # the head start of each IP address of a name over the next (Happy Eyeballs, RFC 8305)
 SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
 MAX_INPUT = 1 << 20  # bytes of one frame from the server
 FORKED_OFFSET = 2**53 - 1  # no stream reaches it, so the server sends the topic's state
@@ -67,16 +70,18 @@ class GamedError(Exception):
 
 
 def connect(*addresses, **options):
-    """Returns a client for one player, to be used with `async with`. Give one of name, token and guest.
+    """Returns a client for one player, to be used with `async with`. Give a name, a token, or guest=True with or without a token.
 
     addresses  "HOST:PORT" of any nodes, "tls://HOST:PORT", or a URL with https, http, wss or ws behind a web proxy
     name       the player, on a server without authentication
     token      a JWT, or a function (async too) that returns one; it is called for each connection
-    guest      True: play as a guest, on a server with --guests. Pass `client.token` as token to be the same guest again
+    guest      True: play as a guest, on a server with --guests. Store `client.token` after each login, and pass it as token too,
+               to be the same guest again. If token is empty, or is a guest's and has expired, the client becomes a new guest
     session    "last" continues the player's last session, for apps that were restarted
     tls        True, or an ssl.SSLContext
     msgpack    True: speak msgpack instead of JSON. Frames are smaller, and bytes arrive as bytes, not as base64
-    timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError)
+    timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError).
+               Once a call has been sent, the time for which the program is suspended does not count
     on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", GamedError) and ("lost", GamedError)
     on_error   called with a GamedError when a connection attempt, a token's renewal or a resynchronization has failed
     on_push    called with (topic, event, payload) for every push, also those of topics that were not joined here
@@ -91,8 +96,8 @@ class Client:
                  on_status=None, on_error=None, on_push=None):
         if not addresses:
             raise ValueError("connect: no address")
-        if sum(map(bool, (name, token, guest))) != 1:
-            raise ValueError("connect: give one of name, token and guest")
+        if bool(name) == bool(token or guest):
+            raise ValueError("connect: give a name, a token, or guest=True with or without a token")
         self.player = name or ""
         self.token = ""  # of the last login; a guest's may be renewed at each
         self._renewal_tried_at = 0
@@ -102,6 +107,7 @@ class Client:
         self.latency = None  # of the last PING, in seconds
         self.stale_casts = 0  # how many waiting casts were dropped for newer ones
         self._name, self._token, self._session, self._timeout = name, token, session, timeout
+        self._is_guest = guest
         self._tls = tls if isinstance(tls, ssl.SSLContext) else None
         self._on_status, self._on_error, self._on_push = on_status, on_error, on_push
         self._codec = _Msgpack if msgpack else _Json
@@ -125,6 +131,7 @@ class Client:
         self._ended_rooms = {}  # the oldest first
         self._clock = time.time() - _now()  # the server's time minus _now()
         self._has_clock = False  # a PONG has set it
+        self._last_run = _now(), time.time()  # see _note_suspension
         self._tasks = set()
         self._ready = self._flush_timer = None
 
@@ -152,6 +159,19 @@ class Client:
             self._send([BYE])
         self._end("closed", GamedError("closed", "the client was closed"))
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def reconnect(self):
+        """Replaces the connection at once, and resumes the session. Call it when the device's network has changed."""
+        if self._has_ended() or not self._ready:
+            return
+        link = self._link
+        self._cancel_dial()
+        self._hang_up()
+        self._failures = 0
+        self._book.start_with_given()
+        self._dial_after(0)
+        if link and link.welcomed:
+            self._mark_disconnected(GamedError("connect", "the app has asked for a new connection"))
 
     def server_time(self):
         """The server's time in seconds since 1970, as well as the last PING could tell."""
@@ -191,7 +211,7 @@ class Client:
         call = self._begin(topic, "join", payload, None)
         call.room._on_event = on_event
         if _field(await self._outcome(call), ".sync"):
-            await call.room._await_view(self._timeout)
+            await call.room._await_view()
         return call.room
 
     async def link(self, token):
@@ -207,7 +227,7 @@ class Client:
             self._open_links -= 1
         if response.get("keep_login"):
             return
-        self._token, self.token = token, account
+        self._token, self.token, self._is_guest = token, account, False
         if self._link or self._next:
             self._reconnect(self._link or self._next, GamedError("connect", "the guest was linked, and logs in with the account"))
 
@@ -222,7 +242,13 @@ class Client:
     # ---- account ----
 
     async def _own_token(self):
-        return self._name or await _token_from(self._token if callable(self._token) else self.token or self._token)
+        """Returns the token for the next login, or the name. It is empty for a guest who has none yet."""
+        if not callable(self._token):
+            return self._name or self.token or self._token
+        return self.token if self._has_guest_token() else await _token_from(self._token)
+
+    def _has_guest_token(self):
+        return self._is_guest and _claims_of(self.token).get("role") == "guest"
 
     async def _post_account(self, action, **fields):
         """Repeats a request, which is idempotent, until its response is final."""
@@ -268,7 +294,7 @@ class Client:
             if self.token == self._expired:
                 return self._end("lost", GamedError("expired_token", "the token function returned the expired token again"))
             code, link.begun = "connect", _now()
-            link.socket = await _dial(link.address, self._tls, self._codec)
+            link.socket = await _dial(link.address, self._tls, self._codec, lambda: self._note_life(link))
             self._adopt(link, identity)
             while self._link is link:
                 self._receive(self._codec.decode(await link.socket.read()))
@@ -281,9 +307,13 @@ class Client:
     async def _identity(self, address):
         if self._name:
             return {"name": self._name}
-        if not self._token and not self.token:
+        token = await self._own_token()
+        is_expired_guest = token and token == self._expired and _claims_of(token).get("role") == "guest"
+        if self._is_guest and self.state == "connecting" and (not token or is_expired_guest):
             return {"token": await _fetch_guest(address, self._tls)}
-        return {"token": await self._renewed(await self._own_token(), address)}
+        if not token or not isinstance(token, str):
+            raise ValueError("the token function returned no text")
+        return {"token": await self._renewed(token, address)}
 
     async def _renewed(self, token, address):
         """Renews a guest's token that is old. Each attempt at the first login tries, because the first address may be dead every day.
@@ -334,7 +364,11 @@ class Client:
         self._send([HELLO, hello])
 
     def _send(self, frame):
-        self._link.socket.write(self._codec.encode(frame))
+        self._write(self._codec.encode(frame))
+
+    def _write(self, data):
+        self._link.wrote = _now()
+        self._link.socket.write(data)
 
     def _reconnect(self, link, reason, wait=0.0):
         """Drops a connection and plans the next one. `wait` is the pause that the server asked for."""
@@ -403,11 +437,32 @@ class Client:
 
     # ---- time ----
 
+    def _note_suspension(self):
+        """Moves the deadlines if the program has not run for a while.
+
+        A call that was sent gets that time back, because the session may have its reply. An unsent one expires by the wall clock, even
+        if _now() stood still while the device slept. Otherwise yesterday's call would run today.
+        """
+        (before, wall_before), self._last_run = self._last_run, (_now(), time.time())
+        gap = self._last_run[0] - before
+        counted = gap - TICK if gap > STALL else 0
+        uncounted = self._last_run[1] - wall_before - gap
+        if not counted and uncounted <= STALL:
+            return
+        for room in self._rooms.values():
+            room._view_deadline += counted
+        for call in self._calls:
+            if call.ref:
+                call.deadline += counted
+            elif uncounted > STALL:
+                call.deadline -= uncounted
+
     async def _tick(self):
         was_skipped = False
         while True:
             before, wall_before = _now(), time.time()
             await asyncio.sleep(TICK)
+            self._note_suspension()
             gap = _now() - before
             if self.state == "connected" and abs(time.time() - wall_before - gap) > STALL:
                 self._ping()  # _now() may have stood still while the device slept
@@ -427,6 +482,8 @@ class Client:
         why = f"; the last connection failed: {self._failure}" if self._failure else ""
         for call in [call for call in self._calls if call.deadline <= _now()]:
             self._settle(call, call.refusal or GamedError("timeout", f"no answer to {call.topic} {call.event}{why}"))
+        for room in self._rooms.values():
+            room._expire_waits()
         self._flush()
 
     def _watch_login(self, link):
@@ -451,7 +508,8 @@ class Client:
             if _now() - link.received > 2 * link.heartbeat:
                 self._reconnect(link, link.silence)
         elif not link.pinged:
-            if overdue > PULSE_PING or _now() - link.heard > (SILENCE if is_waiting else link.heartbeat):
+            is_quiet = _now() - link.heard > (SILENCE if is_waiting else link.heartbeat)
+            if is_quiet or overdue > PULSE_PING or _now() - link.wrote > KEEPALIVE * link.heartbeat:
                 self._ping()
         elif _now() - link.pinged > pong_limit:
             link.silence = GamedError("connect", f"{link.address}: the server is silent")
@@ -484,12 +542,18 @@ class Client:
 
     # ---- frames ----
 
-    def _receive(self, frame):
+    def _note_life(self, link):
+        """Any bytes show that the node is alive: on a slow link one frame can take many seconds."""
+        if link is not self._link:
+            return
         self._cancel_dial()
-        self._link.silence = None
-        self._link.heard, self._link.pinged = _now(), None
-        self._link.received = self._link.heard
+        link.silence = link.pinged = None
+        link.heard = link.received = _now()
         self._silent_attempts = 0
+
+    def _receive(self, frame):
+        self._note_life(self._link)
+        self._note_suspension()
         kind, *fields = frame
         if kind == WELCOME:
             self._welcome(fields[0])
@@ -508,7 +572,9 @@ class Client:
 
     def _goaway(self, goaway):
         error = GamedError(goaway["code"], goaway.get("reason", ""))
-        if error.code == "expired_token" and callable(self._token):
+        # A guest whose stored token has expired is gone, so the app starts as a new one. A client that has played never changes its player.
+        has_next_token = self.state == "connecting" if self._has_guest_token() else callable(self._token)
+        if error.code == "expired_token" and has_next_token:
             self._expired = self.token
         elif goaway["retry_ms"] < 0 and not (error.code == "bad_token" and self._open_links):  # link() may have made it invalid
             return self._end("lost", error)
@@ -584,6 +650,7 @@ class Client:
         body = self._codec.body(topic, event, {} if payload is None else payload)
         if len(body) > FRAME_BYTES:
             raise GamedError("frame_too_large", "a call has 64 KB at most")
+        self._note_suspension()
         return _Call(topic, event, body, _now() + (timeout or self._timeout))
 
     def _begin(self, topic, event, payload, timeout):
@@ -607,9 +674,12 @@ class Client:
         """Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call."""
         if self.state != "connected":
             return
+        self._note_suspension()
         held_topics, wake_at = set(), []
         sizes = [len(call.body) for call in self._calls if call.is_sent]
         for call in list(self._calls):
+            if not call.ref and call.deadline <= _now():
+                continue  # the next tick fails it
             if call.is_sent or call.topic in held_topics:
                 pass
             elif call.retry_at > _now():
@@ -664,7 +734,7 @@ class Client:
             call.ref, call.attempt = self._ref, self._attempt
         call.is_sent = True
         self._pace.charge()
-        self._link.socket.write(self._codec.call(call.ref, call.body))
+        self._write(self._codec.call(call.ref, call.body))
 
     def _refused(self, call, error, retry_ms):
         """Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again."""
@@ -756,6 +826,7 @@ class Client:
             return
         if not room._is_wanted:
             del self._rooms[room.topic]
+            room._end_waits(None)
             return
         rejoin = self._prepare(room.topic, "join")
         rejoin.body, rejoin.room = room._join or rejoin.body, room
@@ -776,8 +847,10 @@ class Room:
         self._has_ended = False  # the server has ended the membership
         self._mirror = _Mirror()
         self._asking = None  # the last call for the whole view
-        self._has_view = asyncio.Event()  # also set when no view will come any more
-        self._failure = None  # why none will come
+        self._waits = []  # futures of the joins that wait for the first view; their result is an error or None
+        self._view_deadline = 0  # for those joins; each part of the view extends it
+        self._view_starts = 0  # how often a view in several parts has begun since then
+        self._failure = None  # why no view will come any more
 
     async def call(self, event, payload=None, timeout=None):
         return await self._client.call(self.topic, event, payload, timeout)
@@ -806,26 +879,43 @@ class Room:
             return
         changes = self._mirror.take(push)
         if changes is None:
-            return
+            return self._extend_waits(push)
         self.state = self._mirror.view
-        self._has_view.set()
+        self._end_waits(None)
         if "from" not in push:
             self._deliver("state", self.state)
         self._deliver("sync", {"state": self.state, "changes": changes})
 
-    async def _await_view(self, timeout):
-        try:
-            if self._is_wanted:
-                await asyncio.wait_for(self._has_view.wait(), timeout)
-        except asyncio.TimeoutError:
-            raise GamedError("timeout", f"the state of {self.topic} did not come") from None
-        if self._failure:
-            raise self._failure
+    async def _await_view(self):
+        if self._mirror.view is not None or not self._is_wanted:
+            return
+        error = self._failure
+        if not error:
+            self._view_deadline, self._view_starts = _now() + self._client._timeout, 0
+            self._waits.append(asyncio.get_running_loop().create_future())
+            error = await self._waits[-1]
+        if error:
+            raise error
+
+    def _extend_waits(self, push):
+        if not push.get("part"):
+            self._view_starts += 1
+        if self._view_starts <= MAX_VIEW_STARTS:
+            self._view_deadline = _now() + self._client._timeout
+
+    def _expire_waits(self):
+        if self._waits and self._view_deadline <= _now():
+            self._wake_waits(GamedError("timeout", f"the state of {self.topic} did not come"))
 
     def _end_waits(self, error):
-        if not self._has_view.is_set():
-            self._failure = error
-            self._has_view.set()
+        self._failure = error
+        self._wake_waits(error)
+
+    def _wake_waits(self, error):
+        waits, self._waits = self._waits, []
+        for wait in waits:
+            if not wait.done():  # its join may have been cancelled
+                wait.set_result(error)
 
 
 class _Mirror:
@@ -908,7 +998,7 @@ class _Link:
     def __init__(self, address, dialled):
         self.address, self.dialled = address, dialled
         self.task = self.socket = None
-        self.begun = self.welcomed = self.heard = self.received = self.pinged = None
+        self.begun = self.welcomed = self.heard = self.received = self.pinged = self.wrote = None
         self.heartbeat = self.outstanding = 0
         self.pulse = 0  # the longest silence that the last PULSE has promised; 0: no promise
         self.silence = None  # the error to report, while the node is silent
@@ -952,6 +1042,9 @@ class _AddressBook:
         if self.is_given(last) and not is_silent:
             self._round.append(last)
         self._tried, self._is_learned_due = {last}, True
+
+    def start_with_given(self):
+        self._round, self._is_learned_due = list(self._given), True
 
     def peek(self):
         if not self._round:
@@ -1050,16 +1143,32 @@ def _is_secure(address):
     return address.startswith(("tls://", "wss://"))
 
 
-async def _open(address, tls):
+class _Reader(asyncio.StreamReader):
+    """Reports the arrival of bytes, also before they make a whole frame."""
+
+    def __init__(self, on_bytes):
+        super().__init__(limit=MAX_INPUT)
+        self._on_bytes = on_bytes
+
+    def feed_data(self, data):
+        super().feed_data(data)
+        self._on_bytes()
+
+
+async def _open(address, tls, on_bytes=lambda: None):
     """Returns the parts of an address and the two streams of a connection to it."""
     url = urllib.parse.urlsplit(address if "://" in address else "tcp://" + address)
     port = url.port or {"ws": 80, "wss": 443}.get(url.scheme, 7300)
     context = (tls or ssl.create_default_context()) if _is_secure(address) else None
-    return (url, *await asyncio.open_connection(url.hostname, port, ssl=context, limit=MAX_INPUT))
+    loop, reader = asyncio.get_running_loop(), _Reader(on_bytes)
+    race = {"happy_eyeballs_delay": ATTEMPT_DELAY} if isinstance(loop, asyncio.BaseEventLoop) else {}  # uvloop has no such option
+    protocol = asyncio.StreamReaderProtocol(reader)
+    transport, _ = await loop.create_connection(lambda: protocol, url.hostname, port, ssl=context, **race)
+    return url, reader, asyncio.StreamWriter(transport, protocol, reader, loop)
 
 
-async def _dial(address, tls, codec):
-    url, reader, writer = await _open(address, tls)
+async def _dial(address, tls, codec, on_bytes):
+    url, reader, writer = await _open(address, tls, on_bytes)
     if url.scheme not in ("ws", "wss"):
         return _Socket(reader, writer, codec)
     key = base64.b64encode(os.urandom(16)).decode()
@@ -1076,11 +1185,7 @@ async def _dial(address, tls, codec):
 
 async def _token_from(source):
     token = source() if callable(source) else source
-    if inspect.isawaitable(token):
-        token = await token
-    if not token or not isinstance(token, str):
-        raise ValueError("the token function returned no text")
-    return token
+    return await token if inspect.isawaitable(token) else token
 
 
 def _claims_of(token):

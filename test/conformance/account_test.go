@@ -83,6 +83,29 @@ func TestAccount_LinkAndEraseInEachLibrary(t *testing.T) {
 	}
 }
 
+func TestGuest_StoredTokenInEachLibrary(t *testing.T) {
+	t.Parallel()
+	addr, mint := startSecureNode(t)
+	for _, lib := range libraries() {
+		t.Run(lib.name, func(t *testing.T) {
+			driver := lib.start(t)
+			start := func(name, token, kind, want string) *Client {
+				options := map[string]any{"addresses": []any{lib.prefix + addr}, "guest": true, "tokens": []any{token}}
+				doAndAwait(t, driver.Client(name), kind, want, "connect", options)
+				return driver.Client(name)
+			}
+			guest := auth.Claims{Player: "guest-" + lib.name, Role: "guest"}
+
+			start("none", "", "connected", "")
+			start("expired", mint(guest, -time.Hour), "connected", "")
+			start("expired-account", mint(auth.Claims{Player: "ann"}, -time.Hour), "lost", "expired_token")
+			first := start("valid", mint(guest, 100*time.Hour), "connected", "")
+			start("same-guest", mint(guest, 100*time.Hour), "connected", "")
+			doAndAwait(t, first, "lost", "replaced", "clock")
+		})
+	}
+}
+
 func TestJavaScript_GuestSurvivesReload(t *testing.T) {
 	t.Parallel()
 	const script = `

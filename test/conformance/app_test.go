@@ -14,8 +14,9 @@ import (
 // Driver is a program that runs many clients with one client library. It reads commands from its standard input and writes reports to
 // its standard output. Each line is a JSON array that begins with the client's name.
 type Driver struct {
-	in     io.WriteCloser
-	closed func() error
+	in      io.WriteCloser
+	closed  func() error
+	process *os.Process // nil unless Run has started it
 
 	writing sync.Mutex // separate from mu: a write may block until the driver's reports are read
 
@@ -46,7 +47,9 @@ func Run(program string, args ...string) (*Driver, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start the driver: %w", err)
 	}
-	return NewDriver(in, out, cmd.Wait), nil
+	d := NewDriver(in, out, cmd.Wait)
+	d.process = cmd.Process
+	return d, nil
 }
 
 // NewDriver returns a driver that reads and writes these streams. closed is called when out reaches EOF.

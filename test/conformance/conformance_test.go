@@ -15,7 +15,16 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m, 4) }
+// goDriverArg makes the test binary the driver of the Go client, for tests that need it in a process of its own.
+const goDriverArg = "go-driver"
+
+func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, goDriverArg) {
+		runGoDriver(os.Stdin, os.Stdout)
+		return
+	}
+	testkit.Main(m, 4)
+}
 
 // library describes how the suite starts a client library.
 type library struct {
@@ -31,21 +40,12 @@ func libraries() []library {
 		{name: "python", hasBoth: true, start: func(t *testing.T) *Driver {
 			return program(t, tier.RequireProgram(t, "python3", "python3"), "-B", "../../sdk/python/driver.py")
 		}},
-		{name: "js", start: func(t *testing.T) *Driver {
-			return program(t, tier.RequireProgram(t, "node", "nodejs"), "--experimental-websocket", "--no-warnings", "../../sdk/js/driver.js")
+		{name: "js", hasBoth: true, start: func(t *testing.T) *Driver {
+			return program(t, tier.RequireProgram(t, "node", "nodejs"), "../../sdk/js/driver.js")
 		}},
 		{name: "browser", prefix: "ws://", start: browser},
 		{name: "csharp", hasBoth: true, start: func(t *testing.T) *Driver {
-			mcs := tier.RequireProgram(t, "mcs", "mono-mcs")
-			mono := tier.RequireProgram(t, "mono", "mono-runtime")
-			exe := filepath.Join(t.TempDir(), "driver.exe")
-			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
-				"../../sdk/csharp/Driver.cs", "../../sdk/csharp/Example.cs",
-				"../../sdk/csharp/Gamed.cs").CombinedOutput()
-			if err != nil {
-				t.Fatalf("mcs: %v\n%s", err, out)
-			}
-			return program(t, mono, exe)
+			return program(t, tier.RequireProgram(t, "mono", "mono-runtime"), compileCSharpDriver(t))
 		}},
 	}
 
@@ -55,6 +55,13 @@ func libraries() []library {
 		}})
 	}
 	return all
+}
+
+func compileCSharpDriver(t *testing.T) (exe string) {
+	exe = filepath.Join(t.TempDir(), "driver.exe")
+	runIn(t, "../../sdk/csharp", tier.RequireProgram(t, "mcs", "mono-mcs"), "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
+		"Driver.cs", "Example.cs", "Gamed.cs")
+	return exe
 }
 
 // TestLibraries plays every transcript with every library. They run in parallel, because they mostly wait.

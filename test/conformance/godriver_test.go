@@ -28,26 +28,29 @@ func goDriver(t *testing.T) *Driver {
 	t.Helper()
 	commands, in := io.Pipe()
 	reports, out := io.Pipe()
-	d := &goClients{out: out, clients: map[string]*goClient{}}
 	go func() {
 		defer out.Close()
-		defer func() {
-			for _, g := range d.clients {
-				g.run(command{json.RawMessage(`"close"`)})
-			}
-		}()
-		for lines := bufio.NewReader(commands); ; {
-			line, err := lines.ReadBytes('\n')
-			if err != nil {
-				return
-			}
-			d.command(line)
-		}
+		runGoDriver(commands, out)
 	}()
 
 	driver := NewDriver(in, reports, func() error { return nil })
 	t.Cleanup(func() { driver.Close() })
 	return driver
+}
+
+// runGoDriver runs commands until they end.
+func runGoDriver(commands io.Reader, reports io.Writer) {
+	d := &goClients{out: reports, clients: map[string]*goClient{}}
+	for lines := bufio.NewReader(commands); ; {
+		line, err := lines.ReadBytes('\n')
+		if err != nil {
+			break
+		}
+		d.command(line)
+	}
+	for _, g := range d.clients {
+		g.run(command{json.RawMessage(`"close"`)})
+	}
 }
 
 // goClients is the driver of the Go client. It does what driver.js does for JavaScript.
@@ -144,6 +147,9 @@ func (g *goClient) run(c command) {
 	case "clock":
 		<-g.dialed
 		g.report(g.name, "clock", math.Round(time.Until(g.c.ServerTime()).Seconds()))
+	case "reconnect":
+		<-g.dialed
+		g.c.Reconnect()
 	case "close":
 		go func() {
 			<-g.dialed

@@ -50,7 +50,7 @@ var privateMatches = game.Game{Name: "match", Room: game.RoomOf(
 // serve runs a node in this process.
 func serve(t *testing.T, options gamed.Options, flags ...string) (addr string) {
 	node, err := gamed.New(options,
-		append(flags, "--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0")...)
+		append([]string{"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0"}, flags...)...)
 	testkit.Must(t, err)
 
 	done := make(chan error)
