@@ -97,7 +97,27 @@ async function keepSeat() {
   await mount("invitation");
 }
 
+// The page mounts while the server cannot be reached, for longer than a join may take.
+async function leaveTunnel() {
+  const { WebSocket } = globalThis;
+  globalThis.WebSocket = class {
+    constructor() {
+      throw new Error("no network");
+    }
+  };
+  const phone = connect(location.hash.slice(1), { name: "cat", timeout: 500 }).on("error", () => {});
+  const Status = () => {
+    const { state, error } = useRoom(phone, TOPIC);
+    return state ? "joined" : String(error?.code);
+  };
+  root.render(<React.StrictMode><Status /></React.StrictMode>);
+  await shows("timeout");
+  globalThis.WebSocket = WebSocket;
+  await shows("joined");
+}
+
 play()
   .then(keepSeat)
+  .then(leaveTunnel)
   .then(() => "ok", (error) => `failed: ${error.message}`)
   .then((result) => (document.title = result));
