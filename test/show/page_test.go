@@ -3,9 +3,13 @@
 package show
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -28,8 +32,13 @@ window.stageOf = (more, closes_in_ms = 0) => ({
 window.hostStatus = { stage: stageOf({}, 9000), right: [0], best: [] };
 const game = {
 	state: "connected",
+	node: "a",
 	serverTime: Date.now,
-	on: (event, listener) => ((listeners[event] = listener), game),
+	on(event, listener) {
+		const earlier = listeners[event];
+		listeners[event] = (detail) => (earlier?.(detail), listener(detail));
+		return game;
+	},
 	join: async (_, handlers) => (window.room = handlers).state({ stage: { opened_at: 1, phase: "lobby" } }),
 	async call(_, event, payload, timeout) {
 		if (event === "open") window.opened = payload;
@@ -37,7 +46,7 @@ const game = {
 		return { me: { ...me }, answer: payload, status: hostStatus, stage: hostStatus.stage, ...window.replies }[event];
 	},
 };
-export const fetchConfig = async () => ({ nodes: [] });
+export const fetchConfig = async () => ({ nodes: [], demo: location.search === "?demo" });
 export const connect = () => game;`
 
 func serveScriptedPages(t *testing.T) (url string) {
@@ -58,6 +67,45 @@ func (d *device) awaitTrue(expression string) {
 	d.t.Helper()
 	if !testkit.Within(testkit.Timeout, func() bool { return d.text(expression) == "true" }) {
 		d.t.Fatalf("%s: timed out waiting for %s; it shows:\n%s", d.name, expression, d.text("document.body.innerText"))
+	}
+}
+
+func TestPages_SayWhatIsTrueOfTheConnection(t *testing.T) {
+	ann := visit(startBrowser(t), t, "ann", serveScriptedPages(t)+"?demo#token", 390, 664)
+	ann.shows("You are in", "You play on a")
+	ann.text("listeners.silent(true)")
+	ann.shows("No connection")
+	ann.awaitTrue("!where.textContent.includes('You play')")
+	ann.text("listeners.silent(false)")
+	ann.awaitTrue("where.textContent === 'You play on a' && waiting.textContent === ''")
+
+	ann.text("listeners.reconnecting(), listeners.connected({node: 'b'}), room.stage({opened_at: 1, phase: 'lobby', stopped: true})")
+	ann.shows("a server has a fault")
+	if got := ann.text("toast.textContent"); got != "" {
+		t.Errorf("beside the notice of the fault, the page says %q", got)
+	}
+	ann.text("room.stage({opened_at: 1, phase: 'lobby'})")
+	ann.shows("nothing was lost")
+}
+
+func TestExamplePages_ShowWhyAJoinWasRejected(t *testing.T) {
+	const library = `
+		const game = { on: () => game, call: async () => ({ matches: {} }), join: () => Promise.reject(new Error("the room is full")) };
+		export const fetchConfig = async () => ({ nodes: [] });
+		export const connect = () => game;`
+	browser := startBrowser(t)
+	for _, dir := range []string{"examples/mail", "examples/quiz", "games/duel", "internal/cli/starter"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			name := path.Base(r.URL.Path)
+			files, _ := filepath.Glob(filepath.Join("../..", dir, "page", name+"*")) // the starter's files end in .txt
+			content := []byte(library)
+			if len(files) > 0 {
+				content, _ = os.ReadFile(files[0])
+			}
+			http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
+		}))
+		t.Cleanup(server.Close)
+		visit(browser, t, path.Base(dir), server.URL+"/page/index.html?code=WRONG", 390, 664).shows("the room is full")
 	}
 }
 

@@ -3,6 +3,7 @@ import { connect, fetchConfig } from "../gamed.js";
 const $ = (id) => document.getElementById(id);
 const say = (text) => ($("note").textContent = text);
 addEventListener("unhandledrejection", (e) => say(e.reason.message));
+addEventListener("error", (e) => say(e.error?.message ?? e.message)); // such as a rejected join that is awaited at the top level
 
 // The guest's token must outlast the tab.
 const { nodes } = await fetchConfig("../config.json");

@@ -4,6 +4,7 @@ const $ = (id) => document.getElementById(id);
 const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 const say = (text) => ($("note").textContent = text);
 addEventListener("unhandledrejection", (e) => say(e.reason.message));
+addEventListener("error", (e) => say(e.error?.message ?? e.message)); // such as a rejected join that is awaited at the top level
 
 // The options follow the # of the address, so that a token reaches no server's log: #room=friday&host=TOKEN
 const options = new URLSearchParams(location.hash.slice(1));

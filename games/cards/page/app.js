@@ -3,6 +3,7 @@ import { connect, fetchConfig } from "../gamed.js";
 const $ = (selector) => document.querySelector(selector);
 const say = (text) => ($("#note").textContent = text);
 addEventListener("unhandledrejection", (e) => say(e.reason.message));
+addEventListener("error", (e) => say(e.error?.message ?? e.message)); // such as a rejected join that is awaited at the top level
 
 const LOBBY = "cards:", HAND = 5, TURN_MS = 15000;
 const RANKS = ["7", "8", "9", "10", "J", "Q", "K", "A"];

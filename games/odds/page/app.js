@@ -3,6 +3,7 @@ import { connect, fetchConfig } from "../gamed.js";
 const $ = (selector) => document.querySelector(selector);
 const say = (text) => $("#log").prepend(Object.assign(document.createElement("li"), { textContent: text }));
 addEventListener("unhandledrejection", (e) => say(e.reason.message));
+addEventListener("error", (e) => say(e.error?.message ?? e.message)); // such as a rejected join that is awaited at the top level
 
 const name = "guest-" + Math.random().toString(36).slice(2, 8);
 const match = new URLSearchParams(location.search).get("match");

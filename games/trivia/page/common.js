@@ -125,6 +125,7 @@ export async function login(store, key, { mayBeGuest = true } = {}) {
     signal(true);
   });
   game.on("reconnecting", () => signal(false));
+  game.on("silent", (isSilent) => signal(!isSilent));
   game.on("error", (error) => (error.code === "token" ? console.error(error) : explainLoading(t("noSocket"))));
   game.on("lost", (error) => {
     const isExpired = error.code.endsWith("_token");

@@ -316,11 +316,18 @@ addEventListener("message", ({ source, data }) => {
 
 if (config.demo) {
   let old = "";
+  let message = "";
+  let hiding;
+  // A message waits while the page has a notice, such as that of the fault. The two would contradict and cover each other.
   const toast = (text) => {
-    write("toast", text);
-    $("toast").classList.add("up");
-    setTimeout(() => $("toast").classList.remove("up"), 5000);
+    const hasNotice = Boolean($("waiting").textContent);
+    message = text;
+    clearTimeout(hiding);
+    if (text) write("toast", !hasNotice && text);
+    $("toast").classList.toggle("up", Boolean(text) && !hasNotice);
+    if (text && !hasNotice) hiding = setTimeout(toast, 5000, "");
   };
+  new MutationObserver(() => toast(message)).observe($("waiting"), { childList: true });
   const arrived = ({ node }) => {
     write("where", t("node", { node }));
     $("kill").disabled = false;
@@ -328,6 +335,7 @@ if (config.demo) {
     old = node;
   };
   game.on("connected", arrived);
+  game.on("silent", (isSilent) => isSilent || arrived(game));
   arrived(game);
   $("kill").onclick = async () => {
     $("kill").disabled = true;
