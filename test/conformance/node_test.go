@@ -66,6 +66,30 @@ func TestBurst_ExecutesInOrder(t *testing.T) {
 	}
 }
 
+// TestAppsGuide runs the guide's program against a node with the keys of gamed init.
+func TestAppsGuide(t *testing.T) {
+	t.Parallel()
+	guide, err := os.ReadFile("../../docs/guides/apps.md")
+	testkit.Must(t, err)
+	_, code, _ := strings.Cut(strings.Split(string(guide), "```")[1], "\n")
+	library, err := filepath.Abs("../../sdk/csharp/Gamed.cs")
+	testkit.Must(t, err)
+
+	dir := t.TempDir()
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "App.cs"), []byte(code), 0o600))
+	runIn(t, dir, testkit.Gamed(t), "init", "secrets")
+	runIn(t, dir, "cp", "secrets/ca.pem", ".")
+	runIn(t, dir, tier.RequireProgram(t, "mcs", "mono-mcs"), "App.cs", library)
+	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)), "--config", filepath.Join(dir, "secrets/node/gamed.yaml"), "--guests",
+		"--games", "bank")
+
+	address := "tls://" + strings.Replace(node.Players, "127.0.0.1", "localhost", 1)
+	first := runIn(t, dir, "mono", "App.exe", address)
+	if second := runIn(t, dir, "mono", "App.exe", address); first != second || !strings.Contains(first, " got invalid") {
+		t.Errorf("the program printed %q and then %q, want the bank's refusal for the same guest", first, second)
+	}
+}
+
 // TestReadmes runs the first example of each library's README. JavaScript finds the library through its package.json.
 func TestReadmes(t *testing.T) {
 	t.Parallel()

@@ -49,7 +49,7 @@ func TestReadmes_Recipes(t *testing.T) {
 	local := strings.NewReplacer("wss://play.example.com", "ws://"+addr, "a:7300", addr, "b:7300", addr, "localhost:7300", addr)
 
 	for _, c := range []struct{ folder, file, program, aptPackage, script string }{
-		{"js", "recipes.mjs", "node", "nodejs", `mkdir node_modules && ln -s "$0" node_modules/gamed && node --experimental-websocket "$@"`},
+		{"js", "recipes.mjs", "node", "nodejs", `mkdir node_modules && ln -s "$0" node_modules/gamed && node "$@"`},
 		{"python", "recipes.py", "python3", "python3", `PYTHONPATH="$0" python3 -B "$@"`},
 		{"csharp", "Recipes.cs", "mcs", "mono-mcs", `mcs "$1" "$0/Gamed.cs" && mono Recipes.exe "$2" "$3"`},
 	} {
@@ -84,6 +84,9 @@ func TestReadmes_Recipes(t *testing.T) {
 func csharpLambda(recipe string) string {
 	if call, isAwaited := strings.CutPrefix(recipe, "await "); isAwaited {
 		return "client => { Play(client); return " + call + "; }"
+	}
+	if strings.HasSuffix(recipe, "()") { // it returns nothing
+		return "client => { Play(client); " + recipe + "; return null; }"
 	}
 	return "client => " + strings.TrimSuffix(recipe, ";")
 }

@@ -174,6 +174,15 @@ var mutants = []mutant{
 		tests:   "TestSlowClientByBytes",
 	},
 	{
+		name:    "view-ignores-slow-member",
+		promise: "gets its view",
+		file:    "internal/room/transfers.go",
+		old:     "case isBehind:",
+		new:     "case false && isBehind:",
+		folder:  "internal/room",
+		tests:   "TestTransfer_SlowMemberDelaysNoOther",
+	},
+	{
 		name:    "new-owner-repairs-nobody",
 		promise: "reach a connected member",
 		file:    "internal/room/receipts.go",

@@ -7,6 +7,7 @@ const url = "http://localhost:7300";
 const topic = "pond:a";
 const handlers = {};
 const localStorage = {};
+const addEventListener = (_, listener) => listener() ?? null;
 
 // A page resolves relative URLs, and has a backend that serves /token.
 const fetchURL = fetch;

@@ -7,6 +7,7 @@ from gamed import Client, connect
 
 address, topic, account_token = "localhost:7300", "pond:a", sys.argv[2]
 on_event = show = print
+stored = None
 
 
 async def get_token():
