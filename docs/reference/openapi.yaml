@@ -1198,7 +1198,7 @@ components:
           description: bytes that the process needs
         memory_capacity:
           type: integer
-          description: "its limit in bytes, or else the machine's memory; 0: not known"
+          description: "its memory limit in bytes; 0: not known"
         node:
           type: string
         not_ready:

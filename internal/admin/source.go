@@ -106,7 +106,7 @@ type Member struct {
 	Degraded   []string `json:"degraded,omitempty"`  // what it reports as wrong, although it may accept players
 
 	Memory         uint64 `json:"memory,omitempty"`          // bytes that the process needs
-	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its limit in bytes, or else the machine's memory; 0: not known
+	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its memory limit in bytes; 0: not known
 	// The values that should match on all nodes, as text: the shared settings, the version and the games.
 	Settings map[string]string `json:"settings,omitempty"`
 

@@ -158,7 +158,7 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	registerDiskMetrics(reg, cfg.DataDir)
-	n.memory = memlimit.New(reg)
+	n.memory = memlimit.New(reg, n.log)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
 		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Undrain: n.undoDrain, Go: n.wg.Go,
 		Findings: n.collectFindings, Settings: n.sharedSettings, Logins: n.logins})
@@ -170,7 +170,7 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	undo = append(undo, n.listener.Close)
-	if n.storage, err = openStorage(&cfg, n.memory.Capacity(), n.log); err != nil {
+	if n.storage, err = openStorage(&cfg, n.memory.Limit(), n.log); err != nil {
 		return nil, err
 	}
 

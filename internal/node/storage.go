@@ -54,7 +54,7 @@ func (s *storage) openDatabase(url string) error {
 	return err
 }
 
-// cacheShare is the fraction of the node's memory limit, or else of the machine's memory, that the file store's cache may use: a 16th.
+// cacheShare is the fraction of the node's memory limit that the file store's cache may use: a 16th.
 const cacheShare = 16
 
 // openFiles opens the file store. It rejects a directory that has entities but neither a Raft log nor a finished import: the node would

@@ -55,6 +55,10 @@ func hoardGame() game.Game {
 				h.Bytes = append(h.Bytes, randomBytes(in.Bytes)...)
 				return len(h.Bytes), nil
 			}),
+			game.On("shrink", func(h *hoard, _ *game.PlayerContext, in growth) (int, error) {
+				h.Bytes = h.Bytes[:max(len(h.Bytes)-in.Bytes, 0)]
+				return len(h.Bytes), nil
+			}),
 			game.On("ignore", func(_ *hoard, c *game.PlayerContext, _ game.None) (game.None, error) {
 				c.Defer()
 				return game.None{}, nil

@@ -12,8 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
+	"gamed/protocol"
 )
 
 // resident is the process's current memory in bytes.
@@ -155,4 +157,39 @@ func clientHello(t *testing.T) []byte {
 	}
 	_, _ = here.Close(), there.Close()
 	return b[:n]
+}
+
+// TestStoredState_AboveTheLimitLoadsAndShrinks: a player has grown while the node had more memory, or no limit as in 0.4.0.
+func TestStoredState_AboveTheLimitLoadsAndShrinks(t *testing.T) {
+	const stateBytes = 1 << 20 // twice what a player may have on a node of 64 MiB
+	dir := t.TempDir()
+	serve := func(limit string) (*node, func(event string, bytes int64) protocol.Code) {
+		cmd := hoardCommand()
+		cmd.Env = append(cmd.Env, "GOMEMLIMIT="+limit)
+		n := startAs(t, cmd, "--data-dir", dir)
+		n.forgiven = true // a busy machine makes the store slow
+		ann, _ := mustLogin(t, n.Players, "ann", "")
+		ref := uint64(0)
+		return n, func(event string, bytes int64) protocol.Code {
+			ref++
+			reply, err := ann.call(ref, "hoard:", event, part.NewMap().Int("bytes", bytes).Payload())
+			testkit.Must(t, err)
+			return reply.Status
+		}
+	}
+
+	large, call := serve("1GiB")
+	if got := call("grow", stateBytes); got != protocol.CodeOK {
+		t.Fatalf("grow on the large node = %s, want ok", got)
+	}
+	large.mayEnd = true
+	testkit.Must(t, large.Terminate(patience))
+
+	_, call = serve("64MiB")
+	if got := call("shrink", 10); got != protocol.CodeOK {
+		t.Errorf("shrink = %s, want ok", got)
+	}
+	if got := call("grow", 10); got != protocol.CodeBusy {
+		t.Errorf("grow = %s, want busy", got)
+	}
 }

@@ -316,7 +316,7 @@ func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, err
 		stats.Findings = s.diagnoseThisNode(reasons)
 		stats.Rooms = s.largestOrLongestWaitingRooms()
 		stats.Settings = s.opt.Settings()
-		stats.MemoryCapacity = s.opt.Memory.Capacity()
+		stats.MemoryCapacity = s.opt.Memory.Limit()
 		stats.IsEmpty = s.opt.Draining() && s.cluster.IsDrainComplete() && stats.Connections == 0
 	}
 	return stats, nil

@@ -2,11 +2,8 @@
 package memlimit
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"math"
-	"os"
+	"log/slog"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -22,52 +19,32 @@ import (
 
 const measureInterval = wait.Tick
 
-// goLimitWithin returns the Go runtime's memory limit for a control group whose limit is ofGroup. It is lower, so that the garbage
-// collector works harder before the kernel kills the process. The rest is for the program's code and the kernel: a tenth of ofGroup or
-// 32 MiB, whichever is more, but at most 15 %.
-func goLimitWithin(ofGroup uint64) uint64 {
-	return ofGroup - min(max(ofGroup/10, 32<<20), ofGroup/100*15)
-}
-
-// Watcher compares how much memory the process uses with its limit: GOMEMLIMIT or the limit of its control group, whichever is smaller.
-// Without a limit there is never pressure.
+// Watcher compares how much memory the process uses with its [Limit].
 type Watcher struct {
-	limit    uint64 // in bytes; 0: no limit
-	capacity uint64 // the limit in bytes, or without one the machine's memory; 0: not known
-	budget   *budget.Budget
-	group    controlGroup
+	limit  uint64 // in bytes; 0: no limit
+	budget *budget.Budget
+	group  controlGroup
 }
 
-// applyLimit returns the smaller of GOMEMLIMIT and the control group's limit, in bytes; 0: there is none. It keeps Go's own limit below
-// that of the group, which Go does not read by itself. It runs only once, so that a second node in the process does not mistake the lowered
-// limit for GOMEMLIMIT.
-var applyLimit = sync.OnceValues(func() (uint64, controlGroup) {
-	ofGo := uint64(debug.SetMemoryLimit(-1)) //nolint:gosec // never negative
-	ofGroup, group := findMemoryLimit("/")
-	switch {
-	case ofGroup > 0:
-		debug.SetMemoryLimit(int64(min(ofGo, goLimitWithin(ofGroup)))) //nolint:gosec // below noLimit
-		return min(ofGo, ofGroup), group
-	case ofGo == math.MaxInt64:
-		return 0, group
-	}
-	return ofGo, group
-})
-
-// New finds the limit and registers the metrics.
-func New(reg prometheus.Registerer) *Watcher {
+// New applies the limit, logs it, and registers the metrics.
+func New(reg prometheus.Registerer, log *slog.Logger) *Watcher {
 	setGCPercent(gcPercent)
-	limit, group := applyLimit()
-	w := &Watcher{limit: limit, budget: budget.New(limit), group: group}
-	w.capacity = cmp.Or(limit, machineMemory("/proc/meminfo"))
+	limit := Apply()
+	if limit.Bytes == 0 {
+		log.Warn("the size of the machine's memory is unknown, so the node has no memory limit: set GOMEMLIMIT")
+	} else {
+		log.Info("memory limit", "mib", limit.Bytes>>20, "source", limit.Source)
+	}
+
+	w := &Watcher{limit: limit.Bytes, budget: budget.New(limit.Bytes), group: limit.group}
 	w.budget.SetUsed(w.Used())
 	gauge := metric.Of(reg, "node").GaugeFunc
-	gauge("memory_limit_bytes", "Memory limit in bytes, from GOMEMLIMIT or the control group; 0: no limit.",
+	gauge("memory_limit_bytes", "Memory limit in bytes, from GOMEMLIMIT or the control group, or else 3/4 of the machine's memory.",
 		func() float64 { return float64(w.limit) })
 	gauge("memory_used_bytes", "Bytes of memory in use: the process without its garbage, plus the kernel's memory for its sockets.",
 		func() float64 { return float64(w.Used()) })
-	gauge("memory_capacity_bytes", "Memory limit in bytes, or the machine's memory if there is no limit; 0: unknown.",
-		func() float64 { return float64(w.capacity) })
+	gauge("memory_capacity_bytes", "Memory limit in bytes, as in gamed_node_memory_limit_bytes.",
+		func() float64 { return float64(w.limit) })
 	gauge("memory_level",
 		"Memory shortage. 0: none; 1: idle entities are evicted; 2, 3: large consumers are rejected; 4: no new sessions; 5: no logins.",
 		func() float64 { return float64(w.budget.OwnLevel()) })
@@ -83,9 +60,6 @@ func (w *Watcher) Budget() *budget.Budget { return w.budget }
 
 // Limit returns the limit in bytes, or 0 if there is none.
 func (w *Watcher) Limit() uint64 { return w.limit }
-
-// Capacity returns the limit in bytes, or without one the memory of the machine. It is 0 if neither is known.
-func (w *Watcher) Capacity() uint64 { return w.capacity }
 
 // Used measures how many bytes the process uses.
 func (w *Watcher) Used() uint64 { return memoryUsed() + w.group.readSocketMemory() }
@@ -156,12 +130,4 @@ func memoryUsed() uint64 {
 		used -= v.Value.Uint64()
 	}
 	return used
-}
-
-// machineMemory returns the size of the machine's memory in bytes, or 0 on other systems than Linux.
-func machineMemory(meminfoPath string) uint64 {
-	b, _ := os.ReadFile(meminfoPath)
-	var kib uint64
-	_, _ = fmt.Sscanf(string(b), "MemTotal: %d kB", &kib) // it is the first line
-	return kib << 10
 }

@@ -2,8 +2,12 @@ package memlimit
 
 import (
 	"errors"
+	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
+	"runtime/debug"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -60,20 +64,49 @@ func TestLimit_FoundInAnyCgroup(t *testing.T) {
 }
 
 func TestProcess_IsMeasured(t *testing.T) {
-	if used := New(prometheus.NewRegistry()).Used(); used < 1<<20 {
+	if used := New(prometheus.NewRegistry(), slog.New(slog.DiscardHandler)).Used(); used < 1<<20 {
 		t.Errorf("Used = %d bytes, want at least 1 MiB", used)
 	}
 }
 
-func TestCapacity_DefaultsToMachineMemory(t *testing.T) {
-	meminfo := t.TempDir() + "/meminfo"
-	if got := machineMemory(meminfo); got != 0 {
-		t.Errorf("machineMemory without the file = %d, want 0", got)
+func TestLimit_IsChosenFromThreeSources(t *testing.T) {
+	const unset, gib = math.MaxInt64, 1 << 30
+	for name, tc := range map[string]struct {
+		ofGo, ofGroup, ofMachine uint64
+		want, wantForGo          uint64
+		source                   string
+	}{
+		"only the machine":           {unset, 0, 4 * gib, 3 * gib, 3 * gib, "machine"},
+		"GOMEMLIMIT":                 {gib, 0, 4 * gib, gib, gib, "GOMEMLIMIT"},
+		"GOMEMLIMIT above 3/4":       {4 * gib, 0, 4 * gib, 4 * gib, 4 * gib, "GOMEMLIMIT"},
+		"a group":                    {unset, 10 * gib, 12 * gib, 10 * gib, 9 * gib, "control group"},
+		"a group below GOMEMLIMIT":   {11 * gib, 10 * gib, 12 * gib, 10 * gib, 9 * gib, "control group"},
+		"GOMEMLIMIT at the group's":  {10 * gib, 10 * gib, 12 * gib, 10 * gib, 9 * gib, "GOMEMLIMIT"},
+		"a group above the machine":  {unset, 10 * gib, 4 * gib, 3 * gib, 3 * gib, "machine"},
+		"a group on unknown machine": {unset, 10 * gib, 0, 10 * gib, 9 * gib, "control group"},
+		"nothing is known":           {unset, 0, 0, 0, unset, ""},
+	} {
+		got := chooseLimit(tc.ofGo, tc.ofGroup, tc.ofMachine)
+		if got.Bytes != tc.want || got.goBytes != tc.wantForGo || !strings.Contains(got.Source, tc.source) {
+			t.Errorf("%s: limit = %+v, want %d bytes from %q, and %d for Go", name, got, tc.want, tc.source, tc.wantForGo)
+		}
 	}
-	if err := os.WriteFile(meminfo, []byte("MemTotal:        2097152 kB\nMemFree:  1 kB\n"), 0o600); err != nil {
-		t.Fatal(err)
+}
+
+func TestLimit_IsAppliedAndLogged(t *testing.T) {
+	var log strings.Builder
+	limit := New(prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&log, nil))).Limit()
+	if ofGo := uint64(debug.SetMemoryLimit(-1)); limit == 0 || ofGo > limit {
+		t.Errorf("limit = %d and Go's limit = %d, want a limit that Go has too", limit, ofGo)
 	}
-	if got := machineMemory(meminfo); got != 2<<30 {
-		t.Errorf("machineMemory = %d, want 2 GiB", got)
+	if !strings.Contains(log.String(), Apply().Source) {
+		t.Errorf("log = %q, want the limit's source", log.String())
+	}
+}
+
+func TestMachineMemory_IsKnownWithoutProc(t *testing.T) {
+	t.Setenv("HOST_PROC", t.TempDir()) // the library looks for meminfo there
+	if got := machineMemory(); got < 64<<20 {
+		t.Errorf("machineMemory = %d bytes, want at least 64 MiB", got)
 	}
 }
