@@ -45,7 +45,7 @@ in a temporary file until it is verified: in the data directory, or else in TMPD
 		}
 		defer backup.close()
 
-		summary, err := backup.verifyAndRewind(ctx, cmp.Or(c.dataDir, e.Getenv("TMPDIR"), os.TempDir()))
+		summary, err := backup.verifyAndRewind(ctx, c.temporaryDir())
 		if err == nil {
 			err = c.withOpenStore(ctx, func(ctx context.Context) error { return c.restoreBackup(ctx, backup) }, accessWrite)
 		}
@@ -212,7 +212,10 @@ func (c *storeCommand) restoreBackup(ctx context.Context, backup *backupSource) 
 		return err
 	}
 
-	_, err := backup.forEachRecord(func(w store.Write, size int) error { return errors.Join(im.queueRecord(ctx, w, size), ctx.Err()) })
+	_, err := backup.forEachRecord(func(w store.Write, size int) error { // a backup has each key once, so nothing is merged
+		im.progress.incrementAndReport()
+		return errors.Join(im.queueRecord(ctx, w, size), ctx.Err())
+	})
 	if err == nil {
 		err = im.savePendingRecords(ctx)
 	}

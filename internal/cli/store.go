@@ -2,12 +2,14 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster/consensus"
+	"gamed/internal/node/memlimit"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
@@ -67,7 +70,8 @@ In a cluster with files, start that node with an empty directory: it catches up 
 The field parts repeats each game's state in human-readable form. Progress goes to standard error.`, accessRead, c.exportRecords)
 	sub("import", "Read records from standard input, as export writes them",
 		`An import creates a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
-the other nodes with empty ones: they catch up. Existing entities are kept, unless --force is given.`,
+the other nodes with empty ones: they catch up. Existing entities are kept, unless --force is given.
+The keys are kept in temporary files meanwhile: in the data directory, or else in TMPDIR.`,
 		accessWrite, c.importFromStdin).Flags().BoolVar(&c.force, "force", false, "overwrite entities that already exist in the store")
 
 	sub("migrate", "Create the tables in a database, and grant privileges to the nodes' role",
@@ -109,6 +113,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 		c.heldPartitions.Add(p)
 	}
 
+	memory := memlimit.Apply()
 	switch {
 	case store.IsDatabase(c.url) && access == accessRead:
 		c.store, err = postgres.OpenReadOnly(c.url)
@@ -117,7 +122,8 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 	case access == accessWriteDatabase:
 		return cmdkit.UsageError(errors.New("a database is required: use --store postgres://…"))
 	default:
-		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typo produces no empty backup
+		// A command that only reads creates nothing, so a typo produces no empty backup.
+		err = c.openFileStore(access == accessRead, memory.Bytes)
 	}
 
 	if c.raftLog != nil {
@@ -129,7 +135,7 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 	return errors.Join(run(ctx), c.store.Close())
 }
 
-func (c *storeCommand) openFileStore(readOnly bool) (err error) {
+func (c *storeCommand) openFileStore(readOnly bool, memoryBytes uint64) (err error) {
 	c.raftLog, err = files.OpenLog(c.dataDir, readOnly)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // entities can be read without a Raft log
 		return err
@@ -147,8 +153,16 @@ func (c *storeCommand) openFileStore(readOnly bool) (err error) {
 		}
 	}
 
-	c.store, err = files.Open(c.dataDir, files.Options{ReadOnly: readOnly})
+	c.store, err = files.Open(c.dataDir, files.Options{ReadOnly: readOnly, CacheBytes: int(min(memoryBytes/8, maxCommandCacheBytes))})
 	return err
+}
+
+// maxCommandCacheBytes limits the file store's cache. A command reads or writes each record once, so more would not help.
+const maxCommandCacheBytes = 64 << 20
+
+// temporaryDir returns the directory for large temporary files.
+func (c *storeCommand) temporaryDir() string {
+	return cmp.Or(c.dataDir, c.env.Getenv("TMPDIR"), os.TempDir())
 }
 
 func addStoreFlags(cmd *cobra.Command, e *Env) *storeCommand {

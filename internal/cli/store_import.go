@@ -33,27 +33,34 @@ type importer struct {
 	claim        store.Claim
 	term, serial uint64
 
-	preexisting  map[string]bool          // the entities that the store had before
-	imported     map[string]store.Version // the entities imported so far
-	skipped      map[string]bool          // entities in the input that are left unchanged in the store
 	pending      map[string]store.Write
 	pendingBytes int
 	progress     progressCounter
 }
 
 func (c *storeCommand) newImporter() *importer {
-	return &importer{storeCommand: c, preexisting: map[string]bool{}, imported: map[string]store.Version{}, skipped: map[string]bool{},
-		pending: map[string]store.Write{}, progress: progressCounter{out: c.env.Stderr, label: "records imported so far"}}
+	return &importer{storeCommand: c, pending: map[string]store.Write{},
+		progress: progressCounter{out: c.env.Stderr, label: "records imported so far"}}
 }
 
 // importFromStdin imports the lines that exportRecords has written.
 func (c *storeCommand) importFromStdin(ctx context.Context) error {
+	merger, err := c.openReplicaMerger()
+	if err != nil {
+		return cmdkit.UnreachableError(err)
+	}
+	defer merger.close()
+
 	im := c.newImporter()
-	if err := im.prepareStoreForImport(ctx); err != nil {
+	err = im.prepareStoreForImport(ctx)
+	if err == nil && !c.force {
+		err = c.forEachRecord(ctx, func(r store.Record, _ error) error { return merger.protect(r.Key) })
+	}
+	if err != nil {
 		return err
 	}
 
-	badLine, err := im.readRecordsFromStdin(ctx)
+	badLine, err := im.readRecordsFromStdin(ctx, merger)
 	if err = errors.Join(err, im.savePendingRecords(ctx)); err == nil {
 		err = im.finishImport(ctx) // also after a bad line: the records before it count
 	}
@@ -65,9 +72,9 @@ func (c *storeCommand) importFromStdin(ctx context.Context) error {
 		return cmdkit.ProblemError(badLine)
 	}
 
-	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.progress.count, len(im.imported))
-	if len(im.skipped) > 0 {
-		return cmdkit.ProblemError(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.skipped)))
+	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.progress.count, merger.imported)
+	if merger.kept > 0 {
+		return cmdkit.ProblemError(fmt.Errorf("%d records are in the store already and stay; --force replaces them", merger.kept))
 	}
 	return nil
 }
@@ -81,21 +88,12 @@ func (im *importer) prepareStoreForImport(ctx context.Context) error {
 		}
 	}
 
-	var err error
 	if db, ok := im.store.(store.Database); ok {
-		err = im.claimDatabaseForImport(ctx, db)
-	} else { // clear the Raft log and any earlier import's digest, or a node would serve half of an interrupted import
-		err = im.raftLog.MarkImported(files.Import{})
+		return im.claimDatabaseForImport(ctx, db)
 	}
 
-	if err != nil {
-		return err
-	}
-
-	return im.forEachRecord(ctx, func(r store.Record, _ error) error {
-		im.preexisting[r.Key] = true
-		return nil
-	})
+	// Clear the Raft log and any earlier import's digest, or a node would serve half of an interrupted import.
+	return im.raftLog.MarkImported(files.Import{})
 }
 
 // claimDatabaseForImport fences the database's cluster, which must have stopped.
@@ -133,8 +131,8 @@ func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Databas
 	return nil
 }
 
-// readRecordsFromStdin queues each line of the input. badLine is an input error, and err a store error.
-func (im *importer) readRecordsFromStdin(ctx context.Context) (badLine, err error) {
+// readRecordsFromStdin queues the lines of the input that merger accepts. badLine is an input error, and err a store error.
+func (im *importer) readRecordsFromStdin(ctx context.Context, merger *replicaMerger) (badLine, err error) {
 	in := bufio.NewReaderSize(im.env.Stdin, 1<<16)
 	for number := 1; ; number++ {
 		text, end := in.ReadBytes('\n')
@@ -143,7 +141,12 @@ func (im *importer) readRecordsFromStdin(ctx context.Context) (badLine, err erro
 			if err != nil {
 				return fmt.Errorf("line %d is not a record from gamed store export; the lines before it are imported: %w", number, err), nil
 			}
-			if err := im.queueRecord(ctx, w, len(text)); err != nil {
+			im.progress.incrementAndReport()
+			isAccepted, err := merger.accept(&w)
+			if isAccepted && err == nil {
+				err = im.queueRecord(ctx, w, len(text))
+			}
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -155,19 +158,10 @@ func (im *importer) readRecordsFromStdin(ctx context.Context) (badLine, err erro
 	}
 }
 
-// queueRecord adds a record to the next batch, unless the input has had a newer version of it: all replicas of a partition export the same
-// entities. It saves the batch when that is full.
+// queueRecord adds a record to the next batch, and saves the batch when that is full.
 func (im *importer) queueRecord(ctx context.Context, w store.Write, sizeBytes int) error {
-	switch {
-	case im.preexisting[w.Key] && !im.force:
-		im.skipped[w.Key] = true
-	case !w.Version.Before(im.imported[w.Key]):
-		im.imported[w.Key] = w.Version
-		im.pending[w.Key] = w
-		im.pendingBytes += sizeBytes
-	}
-
-	im.progress.incrementAndReport()
+	im.pending[w.Key] = w
+	im.pendingBytes += sizeBytes
 	if len(im.pending) < importBatch && im.pendingBytes <= importBytes {
 		return nil
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -128,5 +129,46 @@ func TestStore_ExportAndCheckAreReadOnly(t *testing.T) {
 	runStore(t, cmdkit.ExitOK, "", "check", "--data-dir", dir)
 	if !slices.Equal(before, contents()) {
 		t.Error("export or check modified the data directory")
+	}
+}
+
+// The versions of one entity come in any order, and in different batches. No temporary file stays.
+func TestImport_KeepsHighestVersionAcrossBatches(t *testing.T) {
+	const players = importBatch + 1
+	var input strings.Builder
+	for round := range 3 {
+		for i := range players {
+			term := uint64(1 + (round+i)%3)
+			input.WriteString(exportLine(fmt.Sprint("player/p", i), term, 9-term, storedState(fmt.Sprint("term ", term))))
+		}
+	}
+
+	dir := t.TempDir()
+	got := runStore(t, cmdkit.ExitOK, input.String(), "import", "--data-dir", dir)
+	if want := fmt.Sprint(players, " imported"); !strings.Contains(got, want) {
+		t.Errorf("output = %q, want %q", got, want)
+	}
+	for i := range 3 {
+		if got := stateOf(t, dir, fmt.Sprint("player/p", i)); got != "term 3" {
+			t.Errorf("state of p%d = %q, want that of term 3", i, got)
+		}
+	}
+	if left, _ := filepath.Glob(filepath.Join(dir, "import-*")); len(left) > 0 {
+		t.Errorf("the import left %v", left)
+	}
+}
+
+func TestImport_WorksWithoutTemporaryDirectory(t *testing.T) {
+	c := &storeCommand{env: &newTerminal().Env, dataDir: filepath.Join(t.TempDir(), "missing")}
+	merger, err := c.openReplicaMerger()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer merger.close()
+
+	for _, term := range []uint64{2, 1} {
+		if isAccepted, err := merger.accept(&store.Write{Key: "player/ann", Version: store.Version{Term: term}}); isAccepted != (term == 2) {
+			t.Errorf("accept of term %d = %v, %v; want true only for term 2", term, isAccepted, err)
+		}
 	}
 }
