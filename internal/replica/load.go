@@ -320,7 +320,11 @@ func (p *partition) sendListingPage(f *follower, withEntries bool) {
 			return
 		}
 
-		l := keyListing{After: after, Until: lastKeyOfPage(page)}
+		if after == "" && err == nil {
+			p.parent.listings.firstPageKeys.Store(int64(len(page)) + 1)
+		}
+
+		l := keyListing{After: after, Until: lastKeyOfPage(page, pageSize)}
 		if !withEntries && len(page) > 0 {
 			l.Digest = digestOf(page)
 		}
@@ -357,9 +361,9 @@ func digestOf(page []store.Entry) uint64 {
 	return xxhash.Sum64(encodeListing(page))
 }
 
-// lastKeyOfPage returns the last key that a page covers.
-func lastKeyOfPage(page []store.Entry) string {
-	if !pageSize.IsReached(len(page)) {
+// lastKeyOfPage returns the last key that a page of at most size entities covers.
+func lastKeyOfPage(page []store.Entry, size *knob.Bound) string {
+	if !size.IsReached(len(page)) {
 		return lastKey
 	}
 	return page[len(page)-1].Key
@@ -398,7 +402,7 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 			}
 		}
 
-		w := snapshotRequest{Until: min(l.Until, lastKeyOfPage(page))}
+		w := snapshotRequest{Until: min(l.Until, lastKeyOfPage(page, pageSize))}
 		for _, key := range slices.Sorted(maps.Keys(differing)) {
 			if key <= w.Until && p.records[key] == nil {
 				w.Keys = wire.AppendStr(w.Keys, key)

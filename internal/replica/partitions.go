@@ -35,6 +35,7 @@ type Partitions struct {
 	budgetRenewedAt time.Time    // when the budget was last renewed
 	fetchedSize     atomic.Int64 // the typical size of the states that came from workers or the store recently
 	unpaidBytes     atomic.Int64 // by how much those states were larger than expected; SendSnapshots takes that off its budget
+	listings        listingWindow
 
 	storeQueues    storeQueues
 	streamRestarts atomic.Uint64

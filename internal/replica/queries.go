@@ -94,8 +94,8 @@ func (p *partition) answerFileQuery(from envelope.NodeID, id streamID, query *fi
 }
 
 func (a *fileAnswer) readListing(ctx context.Context, files store.Files, partitionID uint16, after string) error {
-	page, err := files.List(ctx, partitionID, after, pageSize.Value())
-	a.Until = lastKeyOfPage(page)
+	page, err := files.List(ctx, partitionID, after, startPageSize.Value())
+	a.Until = lastKeyOfPage(page, startPageSize)
 	for _, e := range page {
 		a.Entries = appendFileEntry(a.Entries, e)
 	}

@@ -138,9 +138,11 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 			if p.sendPendingSnapshots(p.owner.followers[i]) {
 				left.Add(partitionID)
 			}
+			ps.listings.count(p.owner.followers[i])
 		}
 		p.mu.Unlock()
 	}
+	ps.listings.finishPass()
 
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -174,7 +176,13 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	}
 
 	if f.phase == streamCatchingUp && f.listedUntil != lastKey && f.page == noPage {
-		p.sendListingPage(f, false)
+		f.unrequested = nil // although empty, it holds the keys of the last page
+		if len(f.missing) == 0 {
+			f.missing = nil
+		}
+		if ps.listings.admit(f) {
+			p.sendListingPage(f, false)
+		}
 	}
 
 	p.finishCatchUpIfDone(f)

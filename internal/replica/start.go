@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -27,6 +28,9 @@ import (
 // StartWait is how long an owner that reloads a partition from files waits to compare them with those of all other replicas. After that,
 // one of the replicas that were in sync most recently is enough.
 const StartWait = 30 * time.Second
+
+// startPageSize is the number of entities in one page of the comparison. It is small, because all partitions compare at the same time.
+var startPageSize = knob.New("replica: page of a start", 256, 1)
 
 // fileStart is an unfinished start from files: the owner reloads a partition that no node has in memory, and first compares the replicas'
 // disks.
@@ -198,7 +202,7 @@ func (p *partition) compareNextPage(other otherReplica) {
 		source.isIncomplete = answer.IsIncomplete
 		var own []store.Entry
 		p.queueStoreRead(func(ctx context.Context, s store.Store) (err error) {
-			own, err = s.(store.Files).List(ctx, p.number, source.comparedUpTo, pageSize.Value())
+			own, err = s.(store.Files).List(ctx, p.number, source.comparedUpTo, startPageSize.Value())
 			return err
 		}, func(err error) {
 			if err != nil || !isParsed || p.start != start {
@@ -206,7 +210,7 @@ func (p *partition) compareNextPage(other otherReplica) {
 				return
 			}
 
-			until := min(answer.Until, lastKeyOfPage(own))
+			until := min(answer.Until, lastKeyOfPage(own, startPageSize))
 			better := p.selectBetterEntries(own, theirs, until, other.wasLastHolder && !source.isIncomplete)
 			p.takeEntries(start, other.node, better, func(isComplete bool) {
 				if !isComplete {

@@ -1,0 +1,106 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+	"gamed/internal/store/state"
+	"gamed/internal/store/storetest"
+	"gamed/internal/testkit/tier"
+)
+
+// Two nodes catch up with a store of absent players, and one of them has a link without capacity.
+func TestCatchUp_ListsFewKeysAtATime(t *testing.T) {
+	const accounts, window = 8000, 100
+	maxListedKeys.Override(window, nil)
+	defer maxListedKeys.Override(maxListedKeys.Default, nil)
+
+	tier.InFakeTime(t, func(t *testing.T) {
+		deaf := envelope.NodeID{Name: "deaf", Boot: 3}
+		stores := map[envelope.NodeID]*storetest.Memory{firstOwner: filesWith(t, accounts), heir: storetest.NewFiles(), deaf: storetest.NewFiles()}
+		nodes := map[envelope.NodeID]*Partitions{}
+		sent := make(chan func(), 1<<16)
+		for self, files := range stores {
+			nodes[self] = runKeeperWith(t, files, fillingTable(firstOwner, heir, deaf), PartitionsOptions{Self: self,
+				Store: store.InFiles, HasSendCapacity: func(to envelope.NodeID) bool { return to != deaf },
+				Send: func(to envelope.NodeID, e *envelope.Envelope) error {
+					m := envelope.Envelope{Kind: e.Kind, Partition: e.Partition, Key: e.Key, Payload: slices.Clone(e.Payload)}
+					sent <- func() { nodes[to].Receive(self, &m) }
+					return nil
+				}}).partitions
+		}
+
+		most := 0
+		for began := time.Now(); countStored(t, stores[heir]) < accounts; {
+			for range 50 {
+				nodes[firstOwner].SendSnapshots()
+				for synctest.Wait(); len(sent) > 0; synctest.Wait() {
+					(<-sent)()
+				}
+				time.Sleep(SnapshotInterval)
+			}
+			for _, ps := range nodes {
+				ps.Tick(time.Now())
+			}
+			most = max(most, countMissing(nodes[firstOwner]))
+			if time.Since(began) > time.Minute {
+				t.Fatalf("the new node has %d accounts after a minute, want %d", countStored(t, stores[heir]), accounts)
+			}
+		}
+		if most > 6*window {
+			t.Errorf("%d keys were listed at a time, want about %d for each node", most, window)
+		}
+	})
+}
+
+// fillingTable returns a table in which the other nodes catch up with all partitions of the owner.
+func fillingTable(owner envelope.NodeID, others ...envelope.NodeID) *shard.Table {
+	t := &shard.Table{Cluster: 1, Term: 1, WantCopies: 1, Members: []shard.Member{{ID: 1, Node: owner}}}
+	replicas := []shard.Replica{{Member: 1, Role: shard.Owner}}
+	for i, node := range others {
+		t.Members = append(t.Members, shard.Member{ID: shard.MemberID(i + 2), Node: node})
+		replicas = append(replicas, shard.Replica{Member: shard.MemberID(i + 2), Role: shard.Filling})
+	}
+	for p := range t.Assignments {
+		t.Assignments[p] = shard.Assignment{Term: 1, OwnerTerm: 1, Replicas: replicas}
+	}
+	return t.Seal()
+}
+
+func filesWith(t *testing.T, accounts int) *storetest.Memory {
+	files := storetest.NewFiles()
+	for i := range accounts {
+		w := store.Write{Key: fmt.Sprint("player/", i), Version: store.Version{Term: 1, Count: 1}, IsWhole: true,
+			Edits: []state.Edit{{Name: "coins", Value: []byte{5}}}}
+		if _, err := files.Save(t.Context(), 0, []store.Batch{{Partition: shard.PartitionOf(w.Key), Writes: []store.Write{w}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return files
+}
+
+func countStored(t *testing.T, files store.Files) (count int) {
+	for partition := range uint16(shard.Partitions) {
+		entries, err := files.List(t.Context(), partition, "", 1<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		count += len(entries)
+	}
+	return count
+}
+
+func countMissing(ps *Partitions) (count int) {
+	for p := range ps.allLocked {
+		for _, f := range p.owner.followers {
+			count += len(f.missing)
+		}
+	}
+	return count
+}
