@@ -20,6 +20,9 @@ import (
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastStanding: m.Standing, deadline: time.Now().Add(maxCollectTime)}
 	l.collections.Store(c.identity(), c.Number)
+	if l.continueScan(c.identity()) {
+		return
+	}
 	if c.IsFinal() {
 		l.gate.SetCutOff(time.Now(), c.Topic, c.Key(), c.Number, m.CutOff)
 	}
@@ -79,7 +82,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	}
 
 	if c.Kind == part.TallyScan { // it checks standings only for the players that it reads, or an export would walk all twice for each page
-		(&nodeQuery{tallyCollection: c}).startScan()
+		(&nodeQuery{tallyCollection: c, read: map[string]struct{}{}}).start()
 		return
 	}
 

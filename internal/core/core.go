@@ -119,6 +119,7 @@ type Core struct {
 	calls           nodeCalls
 	clockProbes     probeQueue[string, *stoppage.ClockProbe] // by topic
 	collections     sync.Map                                 // the number of the running attempt, by tallyCollection.identity
+	scans           sync.Map                                 // the running *absentScan, by the same key
 	lossProbes      *lossProbes
 	received        envelope.KindCounts
 	peerHealth      peerHealth
@@ -180,7 +181,7 @@ func New(opt Options) *Core {
 		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
-		PlaysCutOff: opt.PlaysCutOff, IsScanned: c.isScanned}
+		PlaysCutOff: opt.PlaysCutOff}
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist,
 		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers

@@ -17,6 +17,7 @@ type nodeQuery struct {
 	mu      sync.Mutex
 	sum     part.Tally
 	pending []replica.Checkpoint // states in the sum that a crash could still undo; a show must not close early because of them
+	read    map[string]struct{}  // the keys of the players that were read; nil unless it is a scan
 	running int                  // the workers that are still reading, plus 1 until all have started
 }
 
@@ -49,6 +50,9 @@ func (q *nodeQuery) step(w *shard.Worker, run *queries.Run) {
 	default:
 		q.mu.Lock()
 		q.pending = append(q.pending, w.Local.(*workerState).player.Recorder.Uncommitted(q.Topic)...)
+		for _, key := range run.Found() {
+			q.read[key] = struct{}{}
+		}
 		q.mu.Unlock()
 		q.finish(run.Tally())
 	}
@@ -59,9 +63,16 @@ func (q *nodeQuery) finish(partial part.Tally) {
 	defer q.mu.Unlock()
 	q.sum.Merge(partial)
 	q.running--
-	if sum := q.sum; q.running == 0 {
-		collection := *q.tallyCollection
-		collection.uncommitted = q.pending
-		sched.AfterFunc(0, func() { collection.sendSumOnceFlushed(&sum) }) // on another goroutine: this one may hold a worker's lock
+	if q.running > 0 {
+		return
 	}
+
+	sum := q.sum
+	collection := *q.tallyCollection
+	collection.uncommitted = q.pending
+	next := func() { collection.sendSumOnceFlushed(&sum) }
+	if q.Kind == part.TallyScan {
+		next = (&absentScan{tallyCollection: collection, sum: sum, read: q.read}).start
+	}
+	sched.AfterFunc(0, next) // on another goroutine: this one may hold a worker's lock
 }

@@ -39,8 +39,7 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      wire.Limits
 	Degraded    func() bool
-	PlaysCutOff bool                            // a node without a majority keeps its sockets: the policy is "available"
-	IsScanned   func(topic, player string) bool // a room's scan is about to read the player; may be nil
+	PlaysCutOff bool // a node without a majority keeps its sockets: the policy is "available"
 	Metrics     *Metrics
 	Standings   standings.Cache
 }
@@ -314,16 +313,10 @@ func (p *Entity) CanEvict(w *shard.Worker) bool {
 	switch {
 	case p.hasSessionOrWork() || p.NeedsMemoryForTimers(w.Now()) || standings.NeedsMemory(follower{p}):
 		return false
-	case slices.ContainsFunc(standings.FollowedTopics(follower{p}), p.isScannedBy):
-		return false
 	case p.hasLastingState():
 		return !p.local.Recorder.IsStillCounted(w, &p.contributions, p.isSettledIn) && p.Outbox.IsStored()
 	}
 	return true
-}
-
-func (p *Entity) isScannedBy(topic string) bool {
-	return p.deps.IsScanned != nil && p.deps.IsScanned(topic, p.Name())
 }
 
 func (p *Entity) isSettledIn(topic string) bool {

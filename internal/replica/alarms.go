@@ -257,23 +257,32 @@ func (ps *Partitions) LoadEvicted(key string, done func(key string, isLoaded boo
 	p.loadForWakeUp(key, done)
 }
 
-// EvictedFollowers returns the chosen keys of this node's entities that are not running, and may follow a topic. That includes all which an
-// earlier owner has evicted as followers of any topic. isChosen runs under a partition's lock.
-func (ps *Partitions) EvictedFollowers(topic string, isChosen func(key string) bool) (keys []string) {
-	for p := range ps.allLocked {
-		if p.owner == nil {
+// AbsentFollowers returns the chosen keys of a partition's entities that may have followed a topic when they were last evicted. That
+// includes all which an earlier owner has evicted as followers of any topic. They may be back in memory. It returns nil unless this node
+// owns the partition. isChosen runs under the partition's lock.
+func (ps *Partitions) AbsentFollowers(partitionID uint16, topic string, isChosen func(key string) bool) (keys []string) {
+	p := ps.lockPartition(partitionID)
+	defer p.mu.Unlock()
+	if p.owner == nil {
+		return nil
+	}
+
+	for key, a := range sched.Range(p.alarms.byKey) {
+		if !a.needsEachOwner() || !isChosen(key) {
 			continue
 		}
-		for key, a := range sched.Range(p.alarms.byKey) {
-			if !a.needsEachOwner() || !isChosen(key) || p.isRunning(key) {
-				continue
-			}
-			if topics, isKnown := p.owner.wakeUps.tried[key]; !isKnown || slices.Contains(strings.Fields(topics.Value()), topic) {
-				keys = append(keys, key)
-			}
+		if topics, isKnown := p.owner.wakeUps.tried[key]; !isKnown || slices.Contains(strings.Fields(topics.Value()), topic) {
+			keys = append(keys, key)
 		}
 	}
 	return keys
+}
+
+// HasAlarm reports whether this node has an alarm for an entity.
+func (ps *Partitions) HasAlarm(key string) bool {
+	p := ps.lockPartition(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	return p.alarms.byKey[key] != 0
 }
 
 func (p *partition) isRunning(key string) bool {

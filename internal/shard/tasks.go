@@ -218,13 +218,38 @@ func (ws *Workers) Activate(keys []string, done func()) {
 	for _, key := range keys {
 		err := ws.enqueueTaskForKey(key, func(w *Worker) {
 			defer finish()
-			if partition := PartitionOf(key); w.slots[key] == nil && w.ownsPartition(partition) && !w.holdIfNeeded(key, partition) {
-				w.restoreSavedEntity(key, partition)
-			}
+			w.activate(key)
 		})
 		if err != nil {
 			finish()
 		}
+	}
+}
+
+func (w *Worker) activate(key string) {
+	if partition := PartitionOf(key); w.slots[key] == nil && w.ownsPartition(partition) && !w.holdIfNeeded(key, partition) {
+		w.restoreSavedEntity(key, partition)
+	}
+}
+
+// Visit activates an entity as Activate does, and calls f on its worker, unless that fails. If the entity was not in memory before, Visit
+// then evicts it. It always calls done at the end. stays means that the entity was activated for f, and cannot be evicted yet.
+func (ws *Workers) Visit(key string, f func(w *Worker, wasInMemory bool), done func(stays bool)) {
+	err := ws.enqueueTaskForKey(key, func(w *Worker) {
+		wasInMemory := w.slots[key] != nil
+		defer func() { done(!wasInMemory && w.slots[key] != nil) }()
+		w.activate(key)
+		if w.slots[key] == nil {
+			return
+		}
+
+		f(w, wasInMemory)
+		if s := w.slots[key]; s != nil && !wasInMemory && w.stillHasLease(0) {
+			w.evictEarlyIfPossible(s)
+		}
+	})
+	if err != nil {
+		done(false)
 	}
 }
 

@@ -426,11 +426,17 @@ func (w *Worker) EvictEarly(idle time.Duration) (evicted int) {
 
 	before := len(w.slots)
 	for _, s := range sched.Range(w.slots) {
-		if e, ok := s.entity.(EarlyEvicter); ok && w.now.Sub(s.lastUsedAt) >= idle {
-			w.evictIfPossible(s, e.CanEvictEarly)
+		if w.now.Sub(s.lastUsedAt) >= idle {
+			w.evictEarlyIfPossible(s)
 		}
 	}
 	return before - len(w.slots)
+}
+
+func (w *Worker) evictEarlyIfPossible(s *entitySlot) {
+	if e, ok := s.entity.(EarlyEvicter); ok {
+		w.evictIfPossible(s, e.CanEvictEarly)
+	}
 }
 
 // callEntityHandler lets an entity handle a message. It is runAndRestartOnPanic without a closure, because this is the hot path.

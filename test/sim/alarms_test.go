@@ -9,8 +9,12 @@ import (
 
 	"gamed/game"
 	"gamed/game/crowd"
+	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/protocol"
 )
 
 // sleeper records when its timer has fired.
@@ -221,8 +225,8 @@ func TestSimAlarms_SurviveDamageOnOneDisk(t *testing.T) {
 
 type headcount struct{ Players, Uncounted int }
 
-// registerGame counts everybody who has ever joined its room. Their parts settle at once.
-func registerGame() game.Game {
+// registerGame counts everybody who has ever joined its room. Their parts settle at once. onQuery runs in each part that is read.
+func registerGame(onQuery func()) game.Game {
 	return game.Game{Name: "register", PlayerParts: game.OutliveRoom,
 		Room: game.RoomOf(
 			crowd.Standing(func(headcount, *game.RoomContext) game.None { return game.None{} }),
@@ -238,12 +242,15 @@ func registerGame() game.Game {
 		Player: game.PlayerOf(
 			game.OnLeave(func(_ *game.None, c *game.PlayerContext) { c.ExpireAfter(7 * 24 * time.Hour) }),
 			crowd.OnStanding(func(_ *game.None, c *game.PlayerContext, _ *game.None) { crowd.Settle(c) }),
-			crowd.OnQuery("present", func(_ game.None, _ *game.PlayerContext, _ game.Caller, sum crowd.Accumulator) { sum.Add(0, 1) }))}
+			crowd.OnQuery("present", func(_ game.None, _ *game.PlayerContext, _ game.Caller, sum crowd.Accumulator) {
+				onQuery()
+				sum.Add(0, 1)
+			}))}
 }
 
 func TestSimSettledParts_LeaveMemoryAndAreScanned(t *testing.T) {
 	seeds(t, 2, 5, func(w *world) {
-		w.games = []game.Game{registerGame()}
+		w.games = []game.Game{registerGame(func() {})}
 		w.idleTimeout = time.Second
 		w.buildCluster(3, w.rnd.IntN(2), true, pick(w.rnd, "files", "database"))
 		var phones []*phone
@@ -269,6 +276,83 @@ func TestSimSettledParts_LeaveMemoryAndAreScanned(t *testing.T) {
 			}
 			host.leave(true)
 			w.settle()
+		}
+	})
+}
+
+// registerAbsentPlayers lets players join the room of registerGame, and waits until they are evicted. A scan reads two at a time.
+func (w *world) registerAbsentPlayers(count int) {
+	for _, b := range knob.All() {
+		if b.Name == "core: batch of a scan" {
+			w.setBound(b, 2)
+		}
+	}
+
+	var phones []*phone
+	for i := range count {
+		phones = append(phones, w.addPhone(fmt.Sprint("p", i), "register:1", 0))
+	}
+	w.callAll("join", nil, phones...)
+	w.callAll("count", nil, phones[0])
+	for _, p := range phones {
+		p.leave(true)
+	}
+	w.awaitIdle(0)
+}
+
+// The scan takes so long that the room asks again several times.
+func TestSimScan_ContinuesThroughRetries(t *testing.T) {
+	const players = 200
+	seeds(t, 1, 20, func(w *world) {
+		reads := 0
+		var pause time.Duration
+		w.games = []game.Game{registerGame(func() {
+			reads++
+			sched.Sleep(pause)
+		})}
+		w.idleTimeout = time.Minute
+		w.buildCluster(1, 0, true, "files")
+		w.registerAbsentPlayers(players)
+
+		reads = 0
+		pause = 80 * time.Millisecond
+		var got headcount
+		err := w.callAll("count", nil, w.addPhone("host", "register:1", 0))[0].Decode(&got)
+		if err != nil || got != (headcount{Players: players}) || reads > players+players/10 {
+			w.fail("the scan found %+v (%v) with %d reads, want %d players and about as many reads", got, err, reads, players)
+		}
+	})
+}
+
+// Two scans read the same absent players, while others of them come back.
+func TestSimScan_ReadsEachPlayerOnceInBatches(t *testing.T) {
+	const players, returning = 120, 10
+	seeds(t, 2, 5, func(w *world) {
+		w.games = []game.Game{registerGame(func() {})}
+		w.idleTimeout = time.Minute
+		w.buildCluster(3, w.rnd.IntN(2), true, pick(w.rnd, "files", "database"))
+		w.registerAbsentPlayers(players)
+
+		pending := 2
+		for i := range pending {
+			w.addPhone(fmt.Sprint("host", i), "register:1", 0).call("count", nil, func(_ protocol.Code, reply part.Payload) {
+				pending--
+				var got headcount
+				if err := reply.Decode(&got); err != nil || got != (headcount{Players: players}) {
+					w.fail("the scan found %+v (%v), want %d players", got, err, players)
+				}
+			})
+		}
+		for i := range returning {
+			w.run(time.Duration(w.rnd.IntN(10))*time.Millisecond, nil)
+			w.addPhone(fmt.Sprint("p", i), "register:1", 0)
+		}
+		if !w.run(time.Minute, func() bool { return pending == 0 }) {
+			w.fail("the scans have not ended after a minute")
+		}
+		w.run(time.Second, nil)
+		if inMemory := w.keysInMemory(); len(inMemory) > players/4 {
+			w.fail("%d entities are in memory after the scans, want little more than the %d that are back", len(inMemory), returning)
 		}
 	})
 }

@@ -28,14 +28,19 @@ type Run struct {
 	isStale  bool
 	arg      part.SharedValue
 	pending  []string // the keys of the players
+	found    []string // scans only: the keys of the players that were still in memory at their turn
 	result   part.Accumulator
 }
 
 // Start selects the members and former members that a query reads.
 func Start(players Players, attempt tally.Attempt, standing uint64) *Run {
-	run := &Run{players: players, attempt: attempt, standing: standing, arg: part.SharedValue{Payload: part.Payload(attempt.Query.Arg)}}
-	run.pending = players.Select(attempt.Topic, run.attempt.Selects)
-	return run
+	return StartWith(players, attempt, standing, players.Select(attempt.Topic, attempt.Selects)...)
+}
+
+// StartWith is Start for the players with these keys.
+func StartWith(players Players, attempt tally.Attempt, standing uint64, keys ...string) *Run {
+	arg := part.Payload(attempt.Query.Arg)
+	return &Run{players: players, attempt: attempt, standing: standing, arg: part.SharedValue{Payload: arg}, pending: keys}
 }
 
 // Skip excludes the players whose key matches.
@@ -48,7 +53,12 @@ func (r *Run) Step(w *shard.Worker) (isDone bool) {
 	batch := r.pending[:batchSize.Clamp(len(r.pending))]
 	r.pending = r.pending[len(batch):]
 	for _, key := range batch {
-		w.WithEntity(key, func(e shard.Entity) { r.read(w, r.players.CatchUp(w, e)) })
+		w.WithEntity(key, func(e shard.Entity) {
+			if r.attempt.Kind == part.TallyScan {
+				r.found = append(r.found, key)
+			}
+			r.read(w, r.players.CatchUp(w, e))
+		})
 	}
 	return len(r.pending) == 0
 }
@@ -73,6 +83,9 @@ func (r *Run) read(w *shard.Worker, p standings.Player) {
 // IsStale reports whether a player that was read has missed the room's latest standing. Then the query's result must not be sent, and the
 // room repeats both the standing and the query.
 func (r *Run) IsStale() bool { return r.isStale }
+
+// Found returns the keys of the players that a scan has read. For a plain query it returns nil.
+func (r *Run) Found() []string { return r.found }
 
 // Tally returns the query's combined result for the players that have been read.
 func (r *Run) Tally() part.Tally { return r.result.Tally() }
