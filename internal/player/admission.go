@@ -23,6 +23,7 @@ type admission struct {
 	call   *clientCall
 
 	// resolveTarget sets these fields.
+	game         *part.Game
 	part         *entity.Part // nil if the game has only a room
 	event        string
 	isForOwnView bool // the runtime handles the call, which is about the part's synchronized state
@@ -52,6 +53,7 @@ func (a *admission) admit() bool {
 		return true
 	case a.event == joinEvent && !a.checkJoinLimit():
 	case a.event != joinEvent && a.part != nil && a.part.Game().Room != nil && !a.checkLobbyTopic():
+	case p.session.role == part.GuestRole && !a.checkGuestQuota():
 	case a.part == nil && !a.checkRoomMemory():
 	default:
 		return true
@@ -185,6 +187,7 @@ func (a *admission) resolveTarget() bool {
 		return a.reject(*reply)
 	}
 
+	a.game = g
 	a.part = pt
 	a.event = p.local.eventNames.intern(a.call.Event)
 	if pt == nil && (g.Room == nil || strings.HasPrefix(a.event, ".")) { // runtime events come only from player parts
@@ -252,6 +255,30 @@ func (a *admission) checkLobbyTopic() bool {
 	return a.reject(part.Failed(protocol.CodeNotFound, -1, "you are not in this room: join one that the lobby has opened"))
 }
 
+var tooManyGuests = part.Failed(protocol.CodeBusy, 30*time.Second,
+	"the server is short of memory, and too many guests have come from your address")
+
+// checkGuestQuota counts a guest's call if it is an entry, and rejects it beyond the quota of the guest's address. A guest can always use
+// its rooms, and return to one in which it has state.
+func (a *admission) checkGuestQuota() bool {
+	p := a.player
+	if a.call.origin != fromSocket || a.event == leaveEvent || !a.isFirstJoin() && !a.isForLobby() {
+		return true
+	}
+	return p.deps.Memory.AdmitGuest(a.worker.Now(), p.session.identity.Network) || a.reject(tooManyGuests)
+}
+
+func (a *admission) isFirstJoin() bool {
+	p := a.player
+	return a.event == joinEvent && !p.session.isMemberOf(string(a.call.Topic)) && (a.part == nil || !p.isPartInUse(a.part))
+}
+
+// isForLobby reports whether the call's topic is a lobby or a matchmaker. These have no id.
+func (a *admission) isForLobby() bool {
+	_, id, _ := protocol.SplitTopic(a.call.Topic)
+	return len(id) == 0 && a.game.RoomCapabilities("").OpensRooms
+}
+
 // checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for a call that the player part
 // forwards.
 func (a *admission) checkRoomMemory() bool {
@@ -276,6 +303,11 @@ func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejectio
 		p.deps.Memory.CountRefusal()
 		return wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the server is short of memory, and your address holds much of it",
 			RetryMS: envelope.RetryMS(entity.HoldsTooMuch)}, false
+	}
+
+	isNewGuest := p.session == nil && hello.Identity().IsGuest && !p.hasLastingState()
+	if isNewGuest && !p.deps.Memory.AdmitGuest(w.Now(), hello.Identity().Network) {
+		return wire.Goaway{Code: protocol.CodeUnavailable, Reason: tooManyGuests.Text, RetryMS: envelope.RetryMS(tooManyGuests)}, false
 	}
 	return wire.Goaway{}, true
 }

@@ -19,7 +19,11 @@ func (s *Service) Limits() []admin.Limit {
 // describeMemoryRefusals describes whom the memory budget rejects, or returns "" for nobody.
 func describeMemoryRefusals(memory *budget.Budget) string {
 	const advice = "give the nodes more memory, or add a node"
+	address, isAddressRefused := memory.RefusedGuestAddress(time.Now())
 	switch {
+	case isAddressRefused:
+		return fmt.Sprintf("so many guests have come from %s that it gets no more. If that is an attack, block the address. "+
+			"If it is a proxy, use --proxy-networks. Otherwise %s", address, advice)
 	case memory.IsRefusing():
 	case memory.AlarmsExceed(budget.AlarmShare):
 		return "so many players and rooms wait for a timer that guests cannot create rooms with one: " + advice

@@ -52,6 +52,7 @@ type Budget struct {
 	wasShort      atomic.Bool // memory was short recently, so the largest consumers are still rejected
 	refusals      atomic.Uint64
 	alarms        atomic.Int64
+	entries       entryCounts
 
 	mu    sync.Mutex // guards what follows
 	own   Usage
