@@ -22,28 +22,14 @@ func TestCatchUp_ListsFewKeysAtATime(t *testing.T) {
 	defer maxListedKeys.Override(maxListedKeys.Default, nil)
 
 	tier.InFakeTime(t, func(t *testing.T) {
-		deaf := envelope.NodeID{Name: "deaf", Boot: 3}
-		stores := map[envelope.NodeID]*storetest.Memory{firstOwner: filesWith(t, accounts), heir: storetest.NewFiles(), deaf: storetest.NewFiles()}
-		nodes := map[envelope.NodeID]*Partitions{}
-		sent := make(chan func(), 1<<16)
-		for self, files := range stores {
-			nodes[self] = runKeeperWith(t, files, fillingTable(firstOwner, heir, deaf), PartitionsOptions{Self: self,
-				Store: store.InFiles, HasSendCapacity: func(to envelope.NodeID) bool { return to != deaf },
-				Send: func(to envelope.NodeID, e *envelope.Envelope) error {
-					m := envelope.Envelope{Kind: e.Kind, Partition: e.Partition, Key: e.Key, Payload: slices.Clone(e.Payload)}
-					sent <- func() { nodes[to].Receive(self, &m) }
-					return nil
-				}}).partitions
-		}
+		stores := map[envelope.NodeID]*storetest.Memory{firstOwner: filesWith(t, accounts),
+			heir: storetest.NewFiles(), deaf: storetest.NewFiles()}
+		nodes, step := connectForCatchUp(t, stores, fillingTable(firstOwner, heir, deaf))
 
 		most := 0
 		for began := time.Now(); countStored(t, stores[heir]) < accounts; {
 			for range 50 {
-				nodes[firstOwner].SendSnapshots()
-				for synctest.Wait(); len(sent) > 0; synctest.Wait() {
-					(<-sent)()
-				}
-				time.Sleep(SnapshotInterval)
+				step()
 			}
 			for _, ps := range nodes {
 				ps.Tick(time.Now())
@@ -57,6 +43,34 @@ func TestCatchUp_ListsFewKeysAtATime(t *testing.T) {
 			t.Errorf("%d keys were listed at a time, want about %d for each node", most, window)
 		}
 	})
+}
+
+// deaf is a node whose link has no capacity.
+var deaf = envelope.NodeID{Name: "deaf", Boot: 3}
+
+// connectForCatchUp runs a node on each store. step lets firstOwner send snapshots once, and delivers all messages.
+func connectForCatchUp(t *testing.T, stores map[envelope.NodeID]*storetest.Memory, table *shard.Table) (
+	nodes map[envelope.NodeID]*Partitions, step func(),
+) {
+	nodes = map[envelope.NodeID]*Partitions{}
+	sent := make(chan func(), 1<<16)
+	for self, files := range stores {
+		nodes[self] = runKeeperWith(t, files, table, PartitionsOptions{Self: self,
+			Store: store.InFiles, HasSendCapacity: func(to envelope.NodeID) bool { return to != deaf },
+			Send: func(to envelope.NodeID, e *envelope.Envelope) error {
+				m := envelope.Envelope{Kind: e.Kind, Partition: e.Partition, Key: e.Key, Payload: slices.Clone(e.Payload)}
+				sent <- func() { nodes[to].Receive(self, &m) }
+				return nil
+			}}).partitions
+	}
+
+	return nodes, func() {
+		nodes[firstOwner].SendSnapshots()
+		for synctest.Wait(); len(sent) > 0; synctest.Wait() {
+			(<-sent)()
+		}
+		time.Sleep(SnapshotInterval)
+	}
 }
 
 // fillingTable returns a table in which the other nodes catch up with all partitions of the owner.
@@ -77,7 +91,7 @@ func filesWith(t *testing.T, accounts int) *storetest.Memory {
 	files := storetest.NewFiles()
 	for i := range accounts {
 		w := store.Write{Key: fmt.Sprint("player/", i), Version: store.Version{Term: 1, Count: 1}, IsWhole: true,
-			Edits: []state.Edit{{Name: "coins", Value: []byte{5}}}}
+			Edits: []state.Edit{{Name: "absent", Value: []byte{1}}}}
 		if _, err := files.Save(t.Context(), 0, []store.Batch{{Partition: shard.PartitionOf(w.Key), Writes: []store.Write{w}}}); err != nil {
 			t.Fatal(err)
 		}

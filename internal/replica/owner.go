@@ -78,7 +78,8 @@ type stream struct {
 	unrequested []string            // those of missing that have not been requested yet
 	requested   int                 // how many states were requested from workers or the store, and have not come yet
 	transfer    *transfer
-	listedUntil string // the follower has compared its files up to this key; lastKey: nothing is left to compare
+	prefetcher  prefetcher // for those of missing that a listing has found
+	listedUntil string     // the follower has compared its files up to this key; lastKey: nothing is left to compare
 	page        pageState
 
 	unsentAlarms   []string // the keys whose alarms the follower needs
@@ -399,8 +400,13 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 		if !ok {
 			break
 		}
-		if shard.PartitionOf(string(key)) == p.number && store.ValidKey(string(key)) {
-			p.queueSnapshot(f, string(key))
+		switch key := string(key); {
+		case shard.PartitionOf(key) != p.number || !store.ValidKey(key):
+		case request.Until == "":
+			p.queueSnapshot(f, key)
+		default:
+			f.markMissing(key)
+			f.prefetcher.unread = append(f.prefetcher.unread, key)
 		}
 	}
 
@@ -418,8 +424,9 @@ func (p *partition) finishCatchUpIfDone(f *follower) bool {
 	}
 
 	f.phase = streamLive
-	f.missing = nil // although empty, these two hold memory for each entity that was sent
+	f.missing = nil // although empty, these hold memory for each entity that was sent
 	f.unrequested = nil
+	f.prefetcher = prefetcher{}
 	p.sendUpdate(f, &update{action: progressOnly, isDurable: true})
 	return true
 }

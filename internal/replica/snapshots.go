@@ -46,6 +46,7 @@ func (p *partition) sendToFollowers(u *update) {
 		_, isMissing := f.missing[u.key]
 		switch t := f.transfer; {
 		case isMissing:
+			f.prefetcher.take(u.key)
 		case isTooLong:
 			p.queueSnapshot(f, u.key)
 		case t != nil && t.next.key == u.key:
@@ -84,12 +85,16 @@ func (p *partition) newSnapshotUpdate(r *Record) update {
 
 // queueSnapshot records that a follower needs the whole state of an entity.
 func (p *partition) queueSnapshot(f *follower, key string) {
+	f.markMissing(key)
+	f.unrequested = append(f.unrequested, key)
+	p.resumeCatchUp(f)
+}
+
+func (f *follower) markMissing(key string) {
 	if f.missing == nil {
 		f.missing = map[string]struct{}{}
 	}
 	f.missing[key] = struct{}{}
-	f.unrequested = append(f.unrequested, key)
-	p.resumeCatchUp(f)
 }
 
 // resumeCatchUp stops telling a live follower its position, until it has been sent all that was queued for it.
@@ -155,7 +160,7 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	ps := p.parent
 	weight, isPaused := ps.fillingCost(f)
-	for f.phase == streamCatchingUp && (f.transfer != nil || len(f.unrequested)+len(f.unsentAlarms) > 0) {
+	for f.phase == streamCatchingUp && f.hasQueuedWork() {
 		isPaced := isPaused || ps.snapshotBudget <= 0 && weight > 0
 		if isPaced || maxRequestedSnapshots.IsReached(f.requested) || !ps.opt.HasSendCapacity(f.node) {
 			return true
@@ -168,6 +173,10 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 			ps.snapshotBudget -= weight * p.sendAlarmPage(f)
 			continue
 		}
+		if len(f.unrequested) == 0 {
+			ps.snapshotBudget -= weight * p.prefetchNextBatch(f)
+			continue
+		}
 		key := f.unrequested[len(f.unrequested)-1]
 		f.unrequested = f.unrequested[:len(f.unrequested)-1]
 		if _, isMissing := f.missing[key]; isMissing {
@@ -175,8 +184,10 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 		}
 	}
 
-	if f.phase == streamCatchingUp && f.listedUntil != lastKey && f.page == noPage {
-		f.unrequested = nil // although empty, it holds the keys of the last page
+	hasSentPage := f.page == noPage && !f.prefetcher.isReading
+	if f.phase == streamCatchingUp && f.listedUntil != lastKey && hasSentPage {
+		f.prefetcher = prefetcher{} // although empty, these hold the keys of the last page
+		f.unrequested = nil
 		if len(f.missing) == 0 {
 			f.missing = nil
 		}
@@ -187,6 +198,10 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 
 	p.finishCatchUpIfDone(f)
 	return f.phase == streamCatchingUp
+}
+
+func (f *follower) hasQueuedWork() bool {
+	return f.transfer != nil || len(f.unrequested)+len(f.unsentAlarms) > 0 || f.prefetcher.isDue()
 }
 
 // slowFillingWeight is the factor by which catch-up is throttled under memory pressure. The node that catches up keeps each state in memory
@@ -228,7 +243,10 @@ func (ps *Partitions) updateFetchedSize(bytes int) {
 func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes int) {
 	guess := int(p.parent.fetchedSize.Load())
 	r := p.records[key]
-	switch {
+	switch stored := f.prefetcher.take(key); {
+	case r == nil && stored != nil:
+		p.sendStoredState(f, stored)
+		return len(stored.body)
 	case r == nil && p.parent.opt.Store == store.InFiles:
 		onFetched := p.beginSnapshotFetch(f, key)
 		p.loadFromStore(key, func(err error) {

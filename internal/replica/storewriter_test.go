@@ -39,7 +39,7 @@ func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt Partiti
 	parts := NewPartitions(opt)
 	parts.Install(table)
 	sw := NewStoreWriter(parts, StoreWriterOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {},
+		IsNeeded: func(_ string, s state.Sections) bool { return s["absent"] == nil }, Build: func(string) {},
 		AlarmOf: func(s state.Sections) Alarm { return Alarm(len(s["timer"])) }})
 	done := make(chan struct{})
 	go func() { defer close(done); sw.Run(t.Context()) }()

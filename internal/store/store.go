@@ -140,6 +140,9 @@ type Files interface {
 	Store
 	// List returns the first entities of a partition whose keys sort after a key, at most limit, in order.
 	List(ctx context.Context, partition uint16, after string, limit int) ([]Entry, error)
+	// LoadIntact is a faster Load for many keys, which must be in ascending order. It leaves out entities that are missing, deleted or
+	// damaged, and those after the first maxBytes of states.
+	LoadIntact(ctx context.Context, partition uint16, keys []string, maxBytes int) ([]Record, error)
 	// ExpireTombstones removes the tombstones of a partition that were written before a time.
 	ExpireTombstones(ctx context.Context, partition uint16, before time.Time) error
 	// IsIncomplete reports whether the files are known to have lost data that they cannot identify. Such a disk is not authoritative when a

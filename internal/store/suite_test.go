@@ -3,6 +3,7 @@ package store_test
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -49,6 +50,7 @@ func checkStores(t *testing.T, stores map[string]opener) {
 			if strings.HasSuffix(name, "files") {
 				s.keepsSections()
 				s.remembersDeletions()
+				s.loadsIntactEntities()
 				s.listsAndErases()
 				return
 			}
@@ -122,6 +124,21 @@ func (s *subject) remembersDeletions() {
 	}
 	if r, err := s.Load(s.t.Context(), part, want.Key, 0); err != nil || r.Version != want.Version {
 		s.t.Errorf("version of the deleted entity = %v, want %v (err = %v)", r.Version, want.Version, err)
+	}
+}
+
+func (s *subject) loadsIntactEntities() {
+	keys := []string{"player/am", "player/an", "player/ann", "player/bob", "player/zoe"}
+	for maxBytes, want := range map[int][]string{1: {"player/an"}, 1 << 20: {"player/an", "player/ann"}} {
+		found, err := s.Store.(store.Files).LoadIntact(s.t.Context(), part, keys, maxBytes)
+		if err != nil || len(found) != len(want) {
+			s.t.Fatalf("LoadIntact of %d bytes = %v, %v; want %v", maxBytes, found, err, want)
+		}
+		for i, r := range found {
+			if alone, _ := s.Load(s.t.Context(), part, want[i], 0); !reflect.DeepEqual(r, alone) {
+				s.t.Errorf("LoadIntact returned %v, want %v", r, alone)
+			}
+		}
 	}
 }
 

@@ -274,6 +274,10 @@ func keyOf(kind byte, partition uint16, entity string) []byte {
 
 const prefixSize = 3
 
+func partitionBounds(kind byte, partition uint16) *pebble.IterOptions {
+	return &pebble.IterOptions{LowerBound: keyOf(kind, partition, ""), UpperBound: keyOf(kind, partition+1, "")}
+}
+
 // forEachKey calls f for the keys of one kind and partition that sort after an entity, until it returns false.
 func forEachKey(from pebble.Reader, kind byte, partition uint16, after string, f func(entity string, value []byte) bool) error {
 	it, err := from.NewIter(&pebble.IterOptions{
@@ -522,6 +526,47 @@ func decodeState(r *store.Record, value []byte) error {
 	return r.Sections.Apply(change.edits)
 }
 
+// LoadIntact implements store.Files.
+func (s *Store) LoadIntact(_ context.Context, partition uint16, keys []string, maxBytes int) (found []store.Record, err error) {
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	defer s.reading.RUnlock()
+
+	states, err := s.db.NewIter(partitionBounds(stateKeys, partition))
+	if err != nil {
+		return nil, err
+	}
+	defer states.Close() // what it fails to read is left out
+
+	versions, err := states.Clone(pebble.CloneOptions{IterOptions: partitionBounds(versionKeys, partition)})
+	if err != nil {
+		return nil, err
+	}
+	defer versions.Close()
+
+	for i := 0; i < len(keys) && maxBytes > 0; i++ {
+		key := keyOf(versionKeys, partition, keys[i])
+		if !versions.SeekGE(key) || !bytes.Equal(versions.Key(), key) {
+			continue
+		}
+		value, err := versions.ValueAndErr()
+		if err != nil {
+			continue
+		}
+
+		entry, _ := parseIndexEntry(keys[i], value)
+		if key = keyOf(stateKeys, partition, keys[i]); !states.SeekGE(key) || !bytes.Equal(states.Key(), key) {
+			continue
+		}
+		if r, isIntact := decodeIntactRecord(states, entry); isIntact && len(r.Sections) > 0 {
+			found = append(found, r)
+			maxBytes -= len(states.Value())
+		}
+	}
+	return found, nil
+}
+
 // Scan implements store.Store.
 func (s *Store) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) error {
 	now, err := s.Snapshot(ctx)
@@ -553,7 +598,7 @@ func (s snapshot) Close() error {
 
 // Scan implements store.Scanner.
 func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) (err error) {
-	states, err := s.NewIter(&pebble.IterOptions{LowerBound: keyOf(stateKeys, partition, ""), UpperBound: keyOf(stateKeys, partition+1, "")})
+	states, err := s.NewIter(partitionBounds(stateKeys, partition))
 	if err != nil {
 		return err
 	}
@@ -584,12 +629,16 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 
 // seekIntactRecord reads the entity of an index entry. For keys in ascending order, it is faster than loadRecord.
 func seekIntactRecord(states *pebble.Iterator, partition uint16, e store.Entry) (r store.Record, isIntact bool) {
-	r.Key = e.Key
 	key := keyOf(stateKeys, partition, e.Key)
 	if !states.SeekPrefixGE(key) { // the prefix is the whole key. With SeekGE, a scrub would miss a damaged Bloom filter
-		return r, false
+		return store.Record{Key: e.Key}, false
 	}
+	return decodeIntactRecord(states, e)
+}
 
+// decodeIntactRecord decodes the state at the iterator's position, and checks it against its index entry.
+func decodeIntactRecord(states *pebble.Iterator, e store.Entry) (r store.Record, isIntact bool) {
+	r.Key = e.Key
 	value, err := states.ValueAndErr()
 	if err != nil || decodeState(&r, value) != nil {
 		return r, false

@@ -197,6 +197,17 @@ func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term ui
 	return r, err
 }
 
+// LoadIntact implements store.Files.
+func (m *Memory) LoadIntact(ctx context.Context, partitionID uint16, keys []string, maxBytes int) (found []store.Record, err error) {
+	for i := 0; i < len(keys) && maxBytes > 0; i++ {
+		if r, err := m.Load(ctx, partitionID, keys[i], 0); err == nil && len(r.Sections) > 0 {
+			found = append(found, r)
+			maxBytes -= r.Sections.Change().Len()
+		}
+	}
+	return found, nil
+}
+
 // Peek returns the stored state of an entity, even while the store is down. The caller must not change it.
 func (m *Memory) Peek(key string) state.Sections {
 	m.mu.Lock()
