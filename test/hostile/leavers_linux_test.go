@@ -1,0 +1,231 @@
+//go:build integration
+
+package hostile
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/listener/routes"
+	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
+	"gamed/protocol"
+)
+
+// stop is a call that a guest makes before it leaves. A %d in the topic becomes the guest's number.
+type stop struct{ name, topic, event string }
+
+const finishedShow = "trivia:over"
+
+var stops = []stop{
+	{name: "a show that nobody has opened", topic: "trivia:unopened", event: "join"},
+	{name: "invented shows", topic: "trivia:invented-%d", event: "join"},
+	{name: "a show's lobby", topic: "trivia:lobby", event: "join"},
+	{name: "a show's question", topic: "trivia:question", event: "join"},
+	{name: "a finished show", topic: finishedShow, event: "join"},
+	{name: "invented chats", topic: "chat:invented-%d", event: "join"},
+	{name: "a lobby of duels", topic: "duel:", event: "find"}, // the guest joins the match too, which waits or runs
+	{name: "a matchmaker of cards", topic: "cards:", event: "join"},
+	{name: "odds", topic: "odds:final", event: "join"},
+	{name: "the bank", topic: "bank:", event: "balance"},
+}
+
+// TestGuestsWhoLeave_FillNoNode: the guests of one address come and go, in each phase of each built-in game, until a small node lets no
+// more in. Then guests of other addresses must get in, and a host must get a complete export. The full tier also tries each place alone.
+func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
+	t.Run("everywhere", func(t *testing.T) { playLeavers(t, stops) })
+	for i, s := range stops {
+		t.Run(s.name, func(t *testing.T) {
+			tier.Require(t, tier.Full)
+			playLeavers(t, stops[i:i+1])
+		})
+	}
+}
+
+func playLeavers(t *testing.T, stops []stop) {
+	const contestants, newcomers = 20, 200
+	v := newVault(t, "unused")
+	cmd := exec.Command(testkit.Gamed(t))
+	cmd.Env = append(os.Environ(), "GOMEMLIMIT=32MiB")
+	n := startAs(t, cmd, "--auth", "jwt", "--auth-key-file", v.file("sign.json"), "--guests", "--guests-per-address", "off",
+		"--data-dir", t.TempDir())
+	n.forgiven = true // a busy machine makes the store slow
+	defer logMemory(t, []*node{n})
+
+	host, err := client.Dial(t.Context(), []string{n.Players}, client.Options{Token: v.mintToken("host", "host")})
+	testkit.Must(t, err)
+	defer host.Close()
+	prepareShows(t, n, host, v.mintToken("feed", "feed"), contestants)
+
+	t.Logf("%d guests have come and gone", streamLeavers(t, n, stops))
+	for i := range newcomers {
+		from := &net.TCPAddr{IP: net.IPv4(127, 2, 0, byte(1+i%100))}
+		p, err := loginNewGuest(n, from)
+		if err != nil {
+			t.Fatalf("newcomer %d: %v", i, err)
+		}
+		t.Cleanup(func() { _ = p.Close() })
+		if reply, err := p.call(1, "trivia:lobby", "join", nil); err != nil || reply.Status != protocol.CodeOK {
+			t.Fatalf("newcomer %d: join = %+v, %v", i, reply, err)
+		}
+	}
+
+	if rows := countExportedRows(t, host); rows != contestants {
+		t.Errorf("the export has %d rows, want %d", rows, contestants)
+	}
+}
+
+// prepareShows leaves a show in each phase, and starts a match of odds.
+func prepareShows(t *testing.T, n *node, host *client.Client, feedToken string, contestants int) {
+	call := func(topic, event string, payload any) *part.Fields {
+		reply, err := host.Call(t.Context(), topic, event, game.Encode(payload))
+		testkit.Must(t, err)
+		return new(reply.Fields())
+	}
+	awaitPhase := func(topic, phase string) {
+		testkit.Await(t, topic+" is in the phase "+phase, func() bool { return call(topic, "stage", game.None{}).Text("phase") == phase })
+	}
+
+	question := map[string]any{"text": "Which?", "choices": []string{"this", "that"}, "answer": 0, "seconds": 120}
+	for _, topic := range []string{"trivia:lobby", "trivia:question", finishedShow} {
+		call(topic, "open", map[string]any{"questions": []any{question}, "prize": 0, "pause": 0, "pages": true, "export": true})
+	}
+
+	var players []*peer
+	for range contestants {
+		p, err := loginNewGuest(n, nil)
+		testkit.Must(t, err)
+		defer p.leave()
+		for ref, topic := range []string{"trivia:question", finishedShow} {
+			_, err = p.call(uint64(ref+1), topic, "join", nil)
+			testkit.Must(t, err)
+		}
+		players = append(players, p)
+	}
+	for _, topic := range []string{"trivia:question", finishedShow} {
+		call(topic, "start", game.None{})
+		awaitPhase(topic, "question")
+	}
+	for _, p := range players {
+		_, err := p.call(3, finishedShow, "answer", part.NewMap().Int("q", 1).Int("choice", 0).Payload())
+		testkit.Must(t, err)
+	}
+	_, _ = host.Call(t.Context(), finishedShow, "close", nil) // it may have closed, because all have answered
+	awaitPhase(finishedShow, "over")
+
+	n.visit(feedToken, func(call func(string, string, *part.Map)) {
+		call("odds:final", "event", part.NewMap().Int("seq", 1).Text("kind", "clock").Int("minute", 1))
+	})
+}
+
+// streamLeavers sends guests until the node has refused them all for a while. It stops early if many have come and left no alarms.
+// Guests that stay in memory are refused before that.
+func streamLeavers(t *testing.T, n *node, stops []stop) (count int64) {
+	const manyGuests, mostGuests = 10_000, 80_000
+	const steadyAfter = 5 * time.Second // the node needs 2 s to see memory that has become free
+	var guests atomic.Int64
+	var lastLogin atomic.Pointer[time.Time]
+	lastLogin.Store(new(time.Now()))
+
+	var streams errgroup.Group
+	for range 8 {
+		streams.Go(func() error {
+			for isSteady := false; !isSteady && guests.Load() < mostGuests; {
+				p, err := loginNewGuest(n, mobAddress)
+				switch {
+				case err == nil:
+					lastLogin.Store(new(time.Now()))
+					guest := guests.Add(1)
+					p.visitStops(guest, stops)
+					isSteady = guest >= manyGuests && guest%100 == 0 && n.metric("gamed_replica_alarms") < manyGuests/10
+				case strings.Contains(err.Error(), "GOAWAY"):
+					isSteady = time.Since(*lastLogin.Load()) > steadyAfter
+					sleep(t.Context(), 20*time.Millisecond)
+				default:
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	testkit.Must(t, streams.Wait())
+	return guests.Load()
+}
+
+// loginNewGuest gets its token from another address than from, as somebody who has hoarded tokens would.
+func loginNewGuest(n *node, from *net.TCPAddr) (*peer, error) {
+	response, err := http.Post("http://"+n.Players+"/guest", "", nil) //nolint:noctx // the node's end cancels it
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	var guest routes.Guest
+	if err := json.NewDecoder(response.Body).Decode(&guest); err != nil {
+		return nil, fmt.Errorf("POST /guest returned %s: %w", response.Status, err)
+	}
+
+	c, err := (&net.Dialer{LocalAddr: from, Timeout: patience}).Dial("tcp", n.Players)
+	if err != nil {
+		return nil, err
+	}
+	_ = c.SetDeadline(time.Now().Add(2 * patience))
+	p := wrapPeer(c.(stream))
+	_, _ = p.Write(helloWith(guest.Token, "")) // if it fails, so does the read
+	if _, err := p.next(wire.KindWelcome); err != nil {
+		_ = p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// visitStops ignores rejections, as an attacker would.
+func (p *peer) visitStops(guest int64, stops []stop) {
+	defer p.leave()
+	for i, s := range stops {
+		ref := uint64(2*i + 1)
+		reply, err := p.call(ref, strings.Replace(s.topic, "%d", fmt.Sprint(guest), 1), s.event, nil)
+		if err == nil && reply.Status == protocol.CodeOK && s.event == "find" {
+			_, _ = p.call(ref+1, new(part.Payload(reply.Payload).Fields()).Text("topic"), "join", nil)
+		}
+	}
+}
+
+// leave sends BYE, and waits until the server has closed the connection.
+func (p *peer) leave() {
+	_, _ = p.Write(wire.AppendBye(nil))
+	_, _, _ = p.last()
+	_ = p.Close()
+}
+
+func countExportedRows(t *testing.T, host *client.Client) (rows int) {
+	for at := (map[string]any{}); at != nil; {
+		reply, err := host.Call(t.Context(), finishedShow, "export", game.Encode(at))
+		testkit.Must(t, err)
+		var page struct {
+			CSV        string         `msgpack:"csv"`
+			Next       map[string]any `msgpack:"next"`
+			Incomplete bool           `msgpack:"incomplete"`
+		}
+		testkit.Must(t, reply.Decode(&page))
+		if page.Incomplete {
+			t.Errorf("the export is incomplete: %q", page.CSV)
+		}
+		rows += strings.Count(page.CSV, "\n")
+		at = page.Next
+	}
+	return rows - 1 // the header
+}
