@@ -7,11 +7,12 @@ import (
 	"gamed/internal/envelope"
 )
 
-// maxListedKeys limits the stored entities that are listed for one node that catches up, and not sent yet. Each costs about 100 bytes.
-var maxListedKeys = knob.New("replica: listed keys of a catch-up", 32<<10, 1)
+// maxListedKeys limits the stored entities that are listed for one node that catches up, and not on its disk yet.
+var maxListedKeys = knob.New("replica: listed keys of a catch-up", 16<<10, 1)
 
 // listingWindow lets the partitions take turns to list their stored entities for a node that catches up. If all listed a page at once, the
-// owner would have millions of keys in memory. Each node has its own window, so that a slow one does not delay the others.
+// owner would have millions of keys in memory. A partition's turn ends when the node has persisted it, so a slow disk does not fill
+// that node's memory. Each node has its own window, so that a slow one does not delay the others.
 //
 // It counts anew in each pass of SendSnapshots, so a stream that ends has nothing to give back.
 type listingWindow struct {
@@ -31,9 +32,9 @@ func (w *listingWindow) expectedKeys() int {
 	return pageSize.Value()
 }
 
-// admit reports whether a follower's next page may be listed now, and counts that page.
+// admit reports whether a follower's next page may be listed now, and counts that page. A partition that has begun must go on.
 func (w *listingWindow) admit(f *follower) bool {
-	if maxListedKeys.IsReached(w.before[f.node]) {
+	if f.listedUntil == "" && maxListedKeys.IsReached(w.before[f.node]) {
 		return false
 	}
 	if w.before == nil {
@@ -45,16 +46,14 @@ func (w *listingWindow) admit(f *follower) bool {
 
 // count adds the keys that are listed for a follower.
 func (w *listingWindow) count(f *follower) {
-	keys := 0
-	switch {
-	case f.phase != streamCatchingUp || f.status != filling:
+	if f.phase != streamCatchingUp && !f.isPersistingListedKeys() {
 		return
-	case f.page != noPage:
-		keys = w.expectedKeys()
-	case f.listedUntil != "":
-		keys = len(f.missing)
 	}
 
+	keys := f.listedKeys
+	if f.page != noPage {
+		keys += w.expectedKeys()
+	}
 	if w.counted == nil {
 		w.counted = map[envelope.NodeID]int{}
 	}
@@ -69,4 +68,9 @@ func (w *listingWindow) finishPass() {
 	}
 	clear(w.before)
 	w.before, w.counted = w.counted, w.before
+}
+
+// isPersistingListedKeys reports whether the follower was sent all listed entities, and has not confirmed yet that they are on its disk.
+func (f *follower) isPersistingListedKeys() bool {
+	return f.phase == streamLive && f.status < reported && f.listedKeys > 0
 }

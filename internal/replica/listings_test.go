@@ -45,6 +45,28 @@ func TestCatchUp_ListsFewKeysAtATime(t *testing.T) {
 	})
 }
 
+func TestCatchUp_WaitsForASlowDisk(t *testing.T) {
+	const accounts, window = 8000, 100
+	maxListedKeys.Override(window, nil)
+	defer maxListedKeys.Override(maxListedKeys.Default, nil)
+
+	tier.InFakeTime(t, func(t *testing.T) {
+		stores := map[envelope.NodeID]*storetest.Memory{firstOwner: filesWith(t, accounts), heir: storetest.NewFiles()}
+		stores[heir].SetSlow(900 * time.Millisecond)
+		nodes, step := connectForCatchUp(t, stores, fillingTable(firstOwner, heir))
+
+		most := int64(0)
+		for range 300 {
+			nodes[firstOwner].Tick(time.Now())
+			step()
+			most = max(most, nodes[heir].storeQueues.records.Load())
+		}
+		if most == 0 || most > 2*window {
+			t.Errorf("the new node had %d unsaved entities, want about %d", most, window)
+		}
+	})
+}
+
 // deaf is a node whose link has no capacity.
 var deaf = envelope.NodeID{Name: "deaf", Boot: 3}
 

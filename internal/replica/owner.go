@@ -80,6 +80,7 @@ type stream struct {
 	transfer    *transfer
 	prefetcher  prefetcher // for those of missing that a listing has found
 	listedUntil string     // the follower has compared its files up to this key; lastKey: nothing is left to compare
+	listedKeys  int        // how many entities the listing has found missing
 	page        pageState
 
 	unsentAlarms   []string // the keys whose alarms the follower needs
@@ -406,6 +407,7 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 			p.queueSnapshot(f, key)
 		default:
 			f.markMissing(key)
+			f.listedKeys++
 			f.prefetcher.unread = append(f.prefetcher.unread, key)
 		}
 	}
@@ -471,6 +473,7 @@ func (p *partition) promoteFillingFollower(f *follower) {
 	isOnDisk := p.parent.opt.Store != store.InFiles || f.confirmed.disk >= f.promoteAt
 	if f.status == awaited && f.confirmed.memory >= f.promoteAt && isOnDisk {
 		f.status = reported
+		f.listedKeys = 0
 		p.setNewReplicaCaughtUp(true)
 	}
 }

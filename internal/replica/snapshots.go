@@ -197,7 +197,7 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	}
 
 	p.finishCatchUpIfDone(f)
-	return f.phase == streamCatchingUp
+	return f.phase == streamCatchingUp || f.isPersistingListedKeys()
 }
 
 func (f *follower) hasQueuedWork() bool {
