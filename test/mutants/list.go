@@ -16,7 +16,7 @@ var mutants = []mutant{
 		promise: "reach a connected member",
 		file:    "internal/core/audit.go",
 		old:     "e.CheckSockets(w, gateway)",
-		new:     "",
+		new:     "0",
 		folder:  "test/sim",
 		tests:   "TestSimAudit_RepairsGap",
 	},
