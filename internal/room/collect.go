@@ -132,13 +132,37 @@ func (co *collector) ask(w *shard.Worker, request part.TallyRequest) {
 	c.timer.Sent(w.Now(), resend.Background, co.path())
 
 	for _, n := range t.Nodes {
-		m := tally.Collect{Attempt: co.attempt(request, c.attempt)}
-		if cd := co.countdown(request); cd != nil {
-			m.CutOff = cd.CutOffMS()
-		}
-		m.Standing = r.standing.number
-		r.Outbox.ToNode(n, envelope.Pack("", &m))
+		co.askNode(n, request)
 	}
+}
+
+func (co *collector) askNode(node envelope.NodeID, request part.TallyRequest) {
+	m := tally.Collect{Attempt: co.attempt(request, co.running[request].attempt), Standing: co.room.standing.number}
+	if cd := co.countdown(request); cd != nil {
+		m.CutOff = cd.CutOffMS()
+	}
+	co.room.Outbox.ToNode(node, envelope.Pack("", &m))
+}
+
+// remindLateNodes continues the attempt of a scan with the nodes that have not replied, and reports whether there are any. A scan can take
+// minutes. If each retry discarded the sums, two slow nodes might never finish within the same attempt.
+func (co *collector) remindLateNodes(w *shard.Worker, request part.TallyRequest) (hasAny bool) {
+	c := co.running[request]
+	t := co.room.deps.Replica.Router.Table()
+	if request.Kind != part.TallyScan || c.term != t.OwnerTerm {
+		return false
+	}
+
+	for _, n := range t.Nodes {
+		if owned := t.OwnedBy(n); !owned.Empty() && !owned.Overlaps(&c.covered) {
+			co.askNode(n, request)
+			hasAny = true
+		}
+	}
+	if hasAny {
+		c.timer.Sent(w.Now(), resend.Background, co.path())
+	}
+	return hasAny
 }
 
 // retry begins another attempt for the rounds that are due, or for all rounds. First it resends the standing, because a player's node may
@@ -184,7 +208,9 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 		if !isLost {
 			c.timer.ResetBackoff()
 		}
-		co.ask(w, request)
+		if !isLost || !co.remindLateNodes(w, request) {
+			co.ask(w, request)
+		}
 	}
 }
 

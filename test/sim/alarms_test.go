@@ -324,6 +324,32 @@ func TestSimScan_ContinuesThroughRetries(t *testing.T) {
 	})
 }
 
+// One node needs several of the room's attempts, and the others only one. Their sums must be kept, or they would read everybody again.
+func TestSimScan_KeepsSumsOfFasterNodes(t *testing.T) {
+	const players = 300
+	seeds(t, 1, 20, func(w *world) {
+		reads := 0
+		var slow *node
+		w.games = []game.Game{registerGame(func() {
+			reads++
+			if w.scheduler.current == slow {
+				sched.Sleep(80 * time.Millisecond)
+			}
+		})}
+		w.idleTimeout = time.Minute
+		w.buildCluster(3, 0, true, "files")
+		w.registerAbsentPlayers(players)
+
+		reads = 0
+		slow = w.nodesExcept(w.ownerOf(envelope.RoomKey("register:1")))[0]
+		var got headcount
+		err := w.callAll("count", nil, w.addPhone("host", "register:1", 0))[0].Decode(&got)
+		if err != nil || got != (headcount{Players: players}) || reads > players+players/10 {
+			w.fail("the scan found %+v (%v) with %d reads, want %d players and about as many reads", got, err, reads, players)
+		}
+	})
+}
+
 // Two scans read the same absent players, while others of them come back.
 func TestSimScan_ReadsEachPlayerOnceInBatches(t *testing.T) {
 	const players, returning = 120, 10
