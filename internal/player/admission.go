@@ -259,10 +259,10 @@ var tooManyGuests = part.Failed(protocol.CodeBusy, 30*time.Second,
 	"the server is short of memory, and too many guests have come from your address")
 
 // checkGuestQuota counts a guest's call if it is an entry, and rejects it beyond the quota of the guest's address. A guest can always use
-// its rooms, and return to one in which it has state.
+// its rooms, and return to one in which its player part has state.
 func (a *admission) checkGuestQuota() bool {
 	p := a.player
-	if a.call.origin != fromSocket || a.event == leaveEvent || !a.isFirstJoin() && !a.isForLobby() {
+	if a.call.origin != fromSocket || a.event == leaveEvent || !a.isFirstJoin() && !a.asksLobbyForRoom() {
 		return true
 	}
 	return p.deps.Memory.AdmitGuest(a.worker.Now(), p.session.identity.Network) || a.reject(tooManyGuests)
@@ -273,10 +273,11 @@ func (a *admission) isFirstJoin() bool {
 	return a.event == joinEvent && !p.session.isMemberOf(string(a.call.Topic)) && (a.part == nil || !p.isPartInUse(a.part))
 }
 
-// isForLobby reports whether the call's topic is a lobby or a matchmaker. These have no id.
-func (a *admission) isForLobby() bool {
+// asksLobbyForRoom reports whether the call may make a lobby or a matchmaker open a room. Their topics have no id.
+func (a *admission) asksLobbyForRoom() bool {
 	_, id, _ := protocol.SplitTopic(a.call.Topic)
-	return len(id) == 0 && a.game.RoomCapabilities("").OpensRooms
+	isHarmless := a.event == "cancel" || a.event == "list"
+	return len(id) == 0 && !isHarmless && a.game.RoomCapabilities("").OpensRooms
 }
 
 // checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for a call that the player part

@@ -66,5 +66,8 @@ func TestGuestQuota_RefusesOnlyEntriesOfKnownGuests(t *testing.T) {
 		wantCode(t, r.call(2, 2, "rooms:invented", "join", nil), protocol.CodeBusy)
 		wantCode(t, r.call(2, 3, "probe:invented", "join", nil), protocol.CodeBusy)
 		wantCode(t, r.call(2, 4, "match:", "queue", nil), protocol.CodeBusy)
+		if got := r.send(2, frames{}.call(5, "match:", "cancel", nil)); len(got.replies) > 0 {
+			t.Errorf("cancel got %+v from the player, want it to reach the matchmaker", got)
+		}
 	})
 }
