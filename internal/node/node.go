@@ -158,7 +158,7 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	registerDiskMetrics(reg, cfg.DataDir)
-	n.memory = memlimit.New(reg, n.log)
+	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
 		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Undrain: n.undoDrain, Go: n.wg.Go,
 		Findings: n.collectFindings, Settings: n.sharedSettings, Logins: n.logins})
@@ -209,6 +209,8 @@ func New(opt Options) (_ *Node, err error) {
 	if n.admin, err = n.newAdminServer(reg); err != nil {
 		return nil, err
 	}
+
+	memlimit.LogLimit(n.log) // not earlier, so that a node which cannot start prints only its error
 	return n, nil
 }
 

@@ -26,16 +26,19 @@ type Watcher struct {
 	group  controlGroup
 }
 
-// New applies the limit, logs it, and registers the metrics.
-func New(reg prometheus.Registerer, log *slog.Logger) *Watcher {
-	setGCPercent(gcPercent)
-	limit := Apply()
-	if limit.Bytes == 0 {
+// LogLimit logs the limit, and where it comes from.
+func LogLimit(log *slog.Logger) {
+	if limit := Apply(); limit.Bytes == 0 {
 		log.Warn("the size of the machine's memory is unknown, so the node has no memory limit: set GOMEMLIMIT")
 	} else {
 		log.Info("memory limit", "mib", limit.Bytes>>20, "source", limit.Source)
 	}
+}
 
+// New applies the limit, and registers the metrics.
+func New(reg prometheus.Registerer) *Watcher {
+	setGCPercent(gcPercent)
+	limit := Apply()
 	w := &Watcher{limit: limit.Bytes, budget: budget.New(limit.Bytes), group: limit.group}
 	w.budget.SetUsed(w.Used())
 	gauge := metric.Of(reg, "node").GaugeFunc

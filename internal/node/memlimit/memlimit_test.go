@@ -64,7 +64,7 @@ func TestLimit_FoundInAnyCgroup(t *testing.T) {
 }
 
 func TestProcess_IsMeasured(t *testing.T) {
-	if used := New(prometheus.NewRegistry(), slog.New(slog.DiscardHandler)).Used(); used < 1<<20 {
+	if used := New(prometheus.NewRegistry()).Used(); used < 1<<20 {
 		t.Errorf("Used = %d bytes, want at least 1 MiB", used)
 	}
 }
@@ -95,7 +95,8 @@ func TestLimit_IsChosenFromThreeSources(t *testing.T) {
 
 func TestLimit_IsAppliedAndLogged(t *testing.T) {
 	var log strings.Builder
-	limit := New(prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&log, nil))).Limit()
+	limit := New(prometheus.NewRegistry()).Limit()
+	LogLimit(slog.New(slog.NewTextHandler(&log, nil)))
 	if ofGo := uint64(debug.SetMemoryLimit(-1)); limit == 0 || ofGo > limit {
 		t.Errorf("limit = %d and Go's limit = %d, want a limit that Go has too", limit, ofGo)
 	}
