@@ -474,7 +474,7 @@ func (n *node) step(ev consensus.Event) {
 			n.later(func() { n.step(a.Execute(context.Background(), n.w.database)) })
 		case consensus.Notice:
 			n.w.logf("%s: %s", n.id.Name, a.Text)
-			if a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0 {
+			if a.Kind == consensus.FromStore || a.Kind == consensus.Recovered || a.Kind == consensus.Founded && n.w.tables > 0 {
 				n.w.forks.add(n.w.forks.safeUntil, n.w.now())
 			}
 		case consensus.Stop:
