@@ -359,7 +359,12 @@ func TestSlowClientByTime(t *testing.T) {
 	p.hello("ann")
 	c := h.only(t)
 	c.Send(make([]byte, 1<<20)) // a single write into an empty send queue may exceed its limit
-	expectTimeout(t, c, s.opt.WriteTimeout)
+	s.clock.advance(s.opt.WriteTimeout - tick)
+	if c.isClosing() {
+		t.Fatalf("the connection was closed before its timeout of %v", s.opt.WriteTimeout)
+	}
+	// The client's kernel fills its buffer in real time, which counts as progress. TestWriteDeadline_NeedsOnlyProgress has the exact time.
+	s.clock.advanceUntil(t, "the connection is closing", c.isClosing)
 
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("close reason = %v, want ReasonSlowConsumer", r)
