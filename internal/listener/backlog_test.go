@@ -298,6 +298,36 @@ func TestWriteDeadline_NeedsOnlyProgress(t *testing.T) {
 	}
 }
 
+func TestWriteDeadline_FramesBridgeAStall(t *testing.T) {
+	for name, tc := range map[string]struct {
+		isInterleaved             bool
+		pingSeconds, closedSecond int
+	}{
+		"silent":          {isInterleaved: true, closedSecond: 5},
+		"falls silent":    {isInterleaved: true, pingSeconds: 40, closedSecond: 45},
+		"never reads":     {isInterleaved: true, pingSeconds: 1000, closedSecond: 120},
+		"not interleaved": {pingSeconds: 1000, closedSecond: 5},
+	} {
+		c, _ := stuck(t, 256<<10)
+		if tc.isInterleaved {
+			c.Interleave()
+		}
+
+		second := 0
+		for !c.isClosing() && second < 1000 {
+			second++
+			c.srv.clock.skip(time.Second + time.Microsecond) // just past a deadline
+			if second%2 == 0 && second <= tc.pingSeconds {
+				c.dispatchInputByDialect(wire.AppendPing(nil, wire.AppendUint(nil, 1)))
+			}
+			c.srv.enforceDeadlines(c, c.srv.clock.now())
+		}
+		if second != tc.closedSecond || c.closeInfo.reason != ReasonSlowConsumer {
+			t.Errorf("%s: closed after %d s, want as a slow consumer after %d s", name, second, tc.closedSecond)
+		}
+	}
+}
+
 func TestIsBehind_CountsOnlyWhatDelaysTheTopic(t *testing.T) {
 	c, _ := stuck(t, 256<<10)
 	c.Interleave()

@@ -7,6 +7,9 @@ const (
 	// The kernel reports a writable socket only when a third of its buffer is free, which takes a minute on a slow link. So the timer wheel
 	// also asks it for the acknowledged bytes, so many times in each WriteTimeout.
 	progressChecks = 20
+	// A slow reader, such as a proxy in front of a phone, reopens its TCP window only after it has emptied much of its buffer. At 4 KB a
+	// second the node then sees no progress for half a minute or more. So a client that keeps sending frames may take so many WriteTimeouts.
+	maxStallTimeouts = 24
 )
 
 // writeProgress tracks whether the client of a blocked connection still reads.
@@ -25,8 +28,19 @@ func (c *Conn) startWriteDeadline() {
 	c.srv.clock.scheduleCheck(c, now+c.srv.opt.progressCheckInterval())
 }
 
-// enforceWriteDeadline closes the connection if its client has made no progress for WriteTimeout. Otherwise it returns when to check again,
-// or 0 if nothing waits.
+// writeDeadline returns when the client must have made progress. Its frames extend that only after Interleave, because otherwise the
+// kernel's send buffer bridges a stall. c.mu is held.
+func (c *Conn) writeDeadline() int64 {
+	deadline := c.sendQueue.progress.deadline
+	if !c.isInterleaved {
+		return deadline
+	}
+	timeout := int64(c.srv.opt.WriteTimeout)
+	return min(max(deadline, c.lastFrameAt.Load()+timeout), deadline+(maxStallTimeouts-1)*timeout)
+}
+
+// enforceWriteDeadline closes the connection if its client has made no progress in time. Otherwise it returns when to check again, or 0 if
+// nothing waits.
 func (c *Conn) enforceWriteDeadline(now int64) (nextCheck int64) {
 	if !c.blocked.Load() {
 		return 0
@@ -45,8 +59,8 @@ func (c *Conn) enforceWriteDeadline(now int64) (nextCheck int64) {
 		lastCheck := now - interval // the progress may be that old
 		*p = writeProgress{deadline: lastCheck + int64(c.srv.opt.WriteTimeout), ackedBytes: acked}
 	}
-	if now < p.deadline {
-		return min(p.deadline, now+interval)
+	if deadline := c.writeDeadline(); now < deadline {
+		return min(deadline, now+interval)
 	}
 
 	c.abortLocked(ReasonSlowConsumer)
