@@ -42,6 +42,7 @@ type Pending struct {
 	origin           callOrigin
 	room             *room  // set for a join or leave
 	ref              uint64 // 0: never sent
+	unknownSends     int    // the sends that the server may have executed
 	offsetAtSend     uint64 // the topic's last seen offset when the call was sent
 	isSent           bool   // sent on the current connection, and awaiting its reply
 	isDone           bool   // the caller has a result. If the call is still queued, the server's reply is outstanding
@@ -200,7 +201,7 @@ func (c *Client) enqueueCall(ctx context.Context, call *Pending, index int) {
 
 // isExpired reports whether a call's time is over. The caller holds the mutex.
 func (p *Pending) isExpired(now time.Time) bool {
-	if p.ref == 0 {
+	if p.unknownSends == 0 {
 		return p.deadline.hasPassedOnAnyClock(now) || !p.contextDeadline.IsZero() && !now.Before(p.contextDeadline)
 	}
 	p.deadline.skipSuspension(now)
@@ -260,7 +261,7 @@ func (c *Client) sendQueuedCalls() {
 		call := c.calls[i]
 		switch {
 		case call.isSent || slices.Contains(heldTopics, call.topic):
-		case call.ref == 0 && call.origin != byCast && call.isExpired(now): // the process has just woken up, and its timer will fail it
+		case call.unknownSends == 0 && call.origin != byCast && call.isExpired(now): // the process has just woken up; its timer will fail it
 		case call.retryAt.After(now):
 			c.scheduleSendAt(call.retryAt)
 		case c.limiter.delay(now) > 0:
@@ -315,7 +316,6 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	case call.ref == 0:
 		c.ref++
 		call.ref = c.ref
-		call.deadline.checkedAt = now
 		call.offsetAtSend = c.seen.lastOffset(call.topic)
 	case call.refusal != nil:
 		c.stats.Retries++
@@ -331,6 +331,10 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 		return
 	}
 
+	if call.unknownSends == 0 {
+		call.deadline.checkedAt = now
+	}
+	call.unknownSends++
 	call.isSent = true
 	l.openCalls++
 	l.openBytes += len(call.payload)
@@ -383,6 +387,12 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	call.retryAt = now.Add(refusal.Retry + sched.Jitter(refusal.Retry/4+time.Millisecond))
 	mayRetry := refusal.HasRetry && refusal.Code != protocol.CodeInternal && !c.opts.NoRetry
 	call.deadline.skipSuspension(now)
+	if refusal.Code == protocol.CodeRateLimited || refusal.Code == protocol.CodeBusy {
+		call.unknownSends--
+	}
+	if call.unknownSends == 0 {
+		call.deadline.at = call.deadline.original
+	}
 	if !mayRetry || call.isDone || !call.retryAt.Before(earlierDeadline(call.deadline.at, call.contextDeadline)) {
 		c.dequeueAndCompleteCall(call, nil, refusal)
 	}

@@ -9,11 +9,12 @@ const deadlineCheckInterval, minSuspension = 250 * time.Millisecond, time.Second
 // deadline is the end of a wait in a process that may be suspended. The client's mutex guards it.
 type deadline struct {
 	at        time.Time
+	original  time.Time // at, before any suspension
 	checkedAt time.Time
 }
 
 func newDeadline(now time.Time, timeout time.Duration) deadline {
-	return deadline{at: now.Add(timeout), checkedAt: now}
+	return deadline{at: now.Add(timeout), original: now.Add(timeout), checkedAt: now}
 }
 
 // skipSuspension postpones the deadline by the time for which the process has not run. It is for a wait whose request has been sent: the
@@ -25,8 +26,8 @@ func (d *deadline) skipSuspension(now time.Time) {
 	d.checkedAt = now
 }
 
-// hasPassedOnAnyClock also asks the wall clock, because the monotonic one may stand still while a device sleeps. It is for a call that has
-// not been sent. Otherwise yesterday's call would run today.
+// hasPassedOnAnyClock also asks the wall clock, because the monotonic one may stand still while a device sleeps. It is for a call that the
+// server cannot have executed. Otherwise yesterday's call would run today.
 func (d *deadline) hasPassedOnAnyClock(now time.Time) bool {
 	return !now.Before(d.at) || now.Round(0).Sub(d.at.Round(0)) > minSuspension
 }

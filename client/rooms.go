@@ -172,6 +172,7 @@ func (c *Client) endCallsOfLostSession() {
 		case call.room != nil && call.room.isWanted:
 			call.deadline.skipSuspension(time.Now())
 			call.ref = 0
+			call.unknownSends = 0
 			call.refusal = nil
 		case call.room != nil || call.ref != 0:
 			c.dequeueAndCompleteCall(call, nil, ErrSessionLost)

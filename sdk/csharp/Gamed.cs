@@ -99,6 +99,7 @@ namespace Gamed {
         // After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down
         // while the chat goes on.
         static readonly string[] HoldsAll = { "rate_limited", "busy", "moved" };
+        static readonly string[] NotExecuted = { "rate_limited", "busy" }; // after these refusals a call is as good as unsent
 
         sealed class Pending {
             public string Topic, Event;
@@ -106,6 +107,8 @@ namespace Gamed {
             public long Ref;                         // 0: never sent
             public long Attempt;                     // the connection on which it was sent first
             public long RetryAt, Deadline;
+            public int UnknownSends;                 // the sends that the server may have executed
+            public long UnsentDeadline;              // applies while there are none
             public bool IsSent, IsCast, IsInBatch, IsOutdated;
             public GamedException Refusal;           // the last answer that may be retried
             public Room Room;                        // of a join or leave
@@ -633,9 +636,9 @@ namespace Gamed {
 
         // ---- time ----
 
-        // Moves the deadlines if the app has not run for a while. A call that was sent gets that time back, because the session may have
-        // its reply. An unsent one expires by the wall clock, even if Now stood still while the device slept. Otherwise yesterday's call
-        // would run today.
+        // Moves the deadlines if the app has not run for a while. A call that may have been executed gets that time back, because the
+        // session may have its reply. Any other expires by the wall clock, even if Now stood still while the device slept. Otherwise
+        // yesterday's call would run today.
         void NoteSuspension() {
             long gap = Now - lastRun, uncounted = (long)(WallClock - lastRunClock);
             long counted = gap > StallMs ? gap - GraceMs : 0;
@@ -643,8 +646,9 @@ namespace Gamed {
             lastRunClock += uncounted;
             if (counted == 0 && uncounted <= JumpMs) return;
             foreach (var call in calls.Concat(joins)) {
-                if (call.Ref > 0) call.Deadline += counted;
-                else if (uncounted > JumpMs) call.Deadline -= uncounted;
+                if (uncounted > JumpMs) call.UnsentDeadline -= uncounted;
+                if (call.UnknownSends > 0) call.Deadline += counted;
+                else call.Deadline = call.UnsentDeadline;
             }
         }
 
@@ -879,7 +883,8 @@ namespace Gamed {
             var body = Codec.Body(topic, name, payload ?? new Map());
             if (body.Length > FrameBytes) throw new GamedException("frame_too_large", "a call has 64 KB at most");
             NoteSuspension();
-            return new Pending { Topic = topic, Event = name, Body = body, Deadline = Now + (long)Timeout.TotalMilliseconds };
+            long deadline = Now + (long)Timeout.TotalMilliseconds;
+            return new Pending { Topic = topic, Event = name, Body = body, Deadline = deadline, UnsentDeadline = deadline };
         }
 
         // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call.
@@ -890,7 +895,7 @@ namespace Gamed {
             int open = calls.Count(call => call.IsSent), bytes = calls.Sum(call => call.IsSent ? call.Body.Length : 0);
             for (int i = 0; i < calls.Count; i++) {
                 var call = calls[i];
-                if (call.Ref == 0 && call.Deadline <= Now) continue; // ExpireCalls fails it
+                if (call.UnknownSends == 0 && call.Deadline <= Now) continue; // ExpireCalls fails it
                 if (!call.IsSent && !heldTopics.Contains(call.Topic) && call.RetryAt <= Now) {
                     bool isFull = open >= link.Outstanding || bytes + call.Body.Length > OpenBytes;
                     if (!pace.IsFree || isFull && !call.IsCast) return;
@@ -932,6 +937,7 @@ namespace Gamed {
                 call.Attempt = attempt;
             }
             call.IsSent = true;
+            call.UnknownSends++;
             pace.Charge();
             Write(Codec.Call(call.Ref, call.Body));
         }
@@ -939,6 +945,8 @@ namespace Gamed {
         // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
         void Refused(Pending call, GamedException error, Map payload) {
             if (error.Code == "rate_limited") pace.Exhaust();
+            if (NotExecuted.Contains(error.Code)) call.UnknownSends--;
+            if (call.UnknownSends == 0) call.Deadline = call.UnsentDeadline;
             bool mayRetry = payload.ContainsKey("retry_ms") && error.Code != "internal";
             call.RetryAt = Now + (long)(payload.Int("retry_ms") * (1 + random.NextDouble() / 4));
             call.Refusal = error;
@@ -1025,7 +1033,8 @@ namespace Gamed {
             room.IsMember = isMember;
             // The server refuses the refs of a lost session. A new session has left every room, and a join can be repeated as a new call.
             foreach (var call in open.Where(_ => !isResumed)) {
-                call.Ref = 0;
+                call.Ref = call.UnknownSends = 0;
+                call.UnsentDeadline = call.Deadline;
                 call.IsOutdated = false;
                 if (call.Event == "leave") Settle(call, null, new Map());
                 else if (!room.IsWanted) Settle(call, new GamedException("session_lost", "the session ended before the answer came"));

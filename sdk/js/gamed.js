@@ -40,6 +40,7 @@ const MAX_ENDED_ROOMS = 16; // so many rooms still get their last pushes after t
 // After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down while
 // the chat goes on.
 const HOLDS_ALL = ["rate_limited", "busy", "moved"];
+const NOT_EXECUTED = ["rate_limited", "busy"]; // after these refusals a call is as good as unsent
 
 const NO_HANDLERS = {}; // a join without handlers keeps the player in the topic like any other
 
@@ -427,9 +428,9 @@ export class Client {
     return this._options.timeout || TIMEOUT_MS;
   }
 
-  // Moves the deadlines if the app has not run for a while. A call that was sent gets that time back, because the session may have its
-  // reply. An unsent one expires by the wall clock, even if now() stood still while the device slept. Otherwise yesterday's call would
-  // run today.
+  // Moves the deadlines if the app has not run for a while. A call that may have been executed gets that time back, because the session
+  // may have its reply. Any other expires by the wall clock, even if now() stood still while the device slept. Otherwise yesterday's call
+  // would run today.
   _noteSuspension() {
     const last = this._lastRun;
     this._lastRun = { at: now(), wall: Date.now() };
@@ -439,8 +440,9 @@ export class Client {
     if (!counted && uncounted <= STALL_MS) return;
     for (const room of this._rooms.values()) room._viewDeadline += counted;
     for (const call of this._calls) {
-      if (call.ref) call.deadline += counted;
-      else if (uncounted > STALL_MS) call.deadline -= uncounted;
+      if (uncounted > STALL_MS) call.unsentDeadline -= uncounted;
+      if (call.unknownSends) call.deadline += counted;
+      else call.deadline = call.unsentDeadline;
     }
   }
 
@@ -658,7 +660,9 @@ export class Client {
     const size = byteLength(body);
     if (size > FRAME_BYTES) throw new GamedError("frame_too_large", "a call has 64 KB at most");
     this._noteSuspension();
-    return { topic, event, body, size, ref: 0, isSent: false, retryAt: 0, deadline: now() + timeout, resolve() {}, reject() {} };
+    const deadline = now() + timeout;
+    const timing = { retryAt: 0, deadline, unsentDeadline: deadline, unknownSends: 0 }; // the sends that the server may have executed
+    return { topic, event, body, size, ref: 0, isSent: false, ...timing, resolve() {}, reject() {} };
   }
 
   // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is answered.
@@ -671,7 +675,7 @@ export class Client {
     let wakeAt = Infinity;
     for (let i = 0; i < this._calls.length; i++) {
       const call = this._calls[i];
-      if (!call.ref && call.deadline <= now()) continue; // the next tick fails it
+      if (!call.unknownSends && call.deadline <= now()) continue; // the next tick fails it
       if (!call.isSent && !heldTopics.has(call.topic)) {
         if (call.retryAt > now()) {
           wakeAt = Math.min(wakeAt, call.retryAt);
@@ -716,6 +720,7 @@ export class Client {
   _transmit(call) {
     if (!call.ref && !call.isCast) Object.assign(call, { ref: ++this._ref, attempt: this._attempt });
     call.isSent = true;
+    call.unknownSends++;
     this._pace.charge();
     this._write(this._codec.call(call.ref, call.body));
   }
@@ -723,6 +728,8 @@ export class Client {
   // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
   _refused(call, error, retryMS) {
     if (error.code === "rate_limited") this._pace.exhaust();
+    if (NOT_EXECUTED.includes(error.code)) call.unknownSends--;
+    if (!call.unknownSends) call.deadline = call.unsentDeadline;
     const mayRetry = typeof retryMS === "number" && error.code !== "internal";
     const retryAt = now() + retryMS * (1 + Math.random() / 4);
     if (mayRetry && retryAt < call.deadline) Object.assign(call, { isSent: false, refusal: error, retryAt });
@@ -798,7 +805,7 @@ export class Client {
       for (const call of open) {
         if (call.event === "leave") this._settle(call, null, {});
         else if (!room._isWanted) this._settle(call, new GamedError("session_lost", "the session ended before the answer came"));
-        else Object.assign(call, { ref: 0, attempt: undefined, isOutdated: false });
+        else Object.assign(call, { ref: 0, unknownSends: 0, unsentDeadline: call.deadline, attempt: undefined, isOutdated: false });
       }
     }
     if (isMember || open.length) return;

@@ -58,6 +58,7 @@ MAX_ENDED_ROOMS = 16  # so many rooms still get their last pushes after the memb
 # After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down while
 # the chat goes on.
 HOLDS_ALL = ("rate_limited", "busy", "moved")
+NOT_EXECUTED = ("rate_limited", "busy")  # after these refusals a call is as good as unsent
 
 _now = time.monotonic
 
@@ -441,8 +442,8 @@ class Client:
     def _note_suspension(self):
         """Moves the deadlines if the program has not run for a while.
 
-        A call that was sent gets that time back, because the session may have its reply. An unsent one expires by the wall clock, even
-        if _now() stood still while the device slept. Otherwise yesterday's call would run today.
+        A call that may have been executed gets that time back, because the session may have its reply. Any other expires by the wall
+        clock, even if _now() stood still while the device slept. Otherwise yesterday's call would run today.
         """
         (before, wall_before), self._last_run = self._last_run, (_now(), time.time())
         gap = self._last_run[0] - before
@@ -453,10 +454,12 @@ class Client:
         for room in self._rooms.values():
             room._view_deadline += counted
         for call in self._calls:
-            if call.ref:
+            if uncounted > STALL:
+                call.unsent_deadline -= uncounted
+            if call.unknown_sends:
                 call.deadline += counted
-            elif uncounted > STALL:
-                call.deadline -= uncounted
+            else:
+                call.deadline = call.unsent_deadline
 
     async def _tick(self):
         was_skipped = False
@@ -684,7 +687,7 @@ class Client:
         held_topics, wake_at = set(), []
         sizes = [len(call.body) for call in self._calls if call.is_sent]
         for call in list(self._calls):
-            if not call.ref and call.deadline <= _now():
+            if not call.unknown_sends and call.deadline <= _now():
                 continue  # the next tick fails it
             if call.is_sent or call.topic in held_topics:
                 pass
@@ -739,6 +742,7 @@ class Client:
             self._ref += 1
             call.ref, call.attempt = self._ref, self._attempt
         call.is_sent = True
+        call.unknown_sends += 1
         self._pace.charge()
         self._write(self._codec.call(call.ref, call.body))
 
@@ -746,6 +750,10 @@ class Client:
         """Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again."""
         if error.code == "rate_limited":
             self._pace.exhaust()
+        if error.code in NOT_EXECUTED:
+            call.unknown_sends -= 1
+        if not call.unknown_sends:
+            call.deadline = call.unsent_deadline
         may_retry = retry_ms is not None and error.code != "internal"
         retry_at = _now() + (retry_ms or 0) / 1000 * random.uniform(1, 1.25)
         if may_retry and retry_at < call.deadline:
@@ -828,6 +836,7 @@ class Client:
                     self._settle(call, GamedError("session_lost", "the session ended before the answer came"))
                 else:
                     call.ref, call.is_outdated = 0, False
+                    call.unknown_sends, call.unsent_deadline = 0, call.deadline
         if is_member or calls:
             return
         if not room._is_wanted:
@@ -989,6 +998,8 @@ class _Call:
         self.topic, self.event, self.deadline = topic, event, deadline
         self.body = body  # the frame behind its ref
         self.ref = 0  # 0: never sent
+        self.unknown_sends = 0  # the sends that the server may have executed
+        self.unsent_deadline = deadline  # applies while there are none
         self.attempt = 0  # the connection on which it was sent first
         self.answer = None  # a future; None for casts and for the client's own joins
         self.room = None  # of a join or leave

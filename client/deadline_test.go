@@ -1,0 +1,27 @@
+package client
+
+import (
+	"testing"
+	"time"
+
+	"gamed/protocol"
+)
+
+func TestSuspension_ExtendsOnlyCallsThatMayHaveRun(t *testing.T) {
+	for name, tc := range map[string]struct {
+		code      protocol.Code
+		sends     int
+		isExpired bool
+	}{
+		"busy":                    {code: protocol.CodeBusy, sends: 1, isExpired: true},
+		"busy after a lost reply": {code: protocol.CodeBusy, sends: 2},
+		"unavailable":             {code: protocol.CodeUnavailable, sends: 1},
+	} {
+		now := time.Now()
+		call := &Pending{ref: 1, unknownSends: tc.sends, deadline: newDeadline(now, time.Hour)}
+		new(Client).retryOrFailCall(call, &Error{Code: tc.code, HasRetry: true})
+		if got := call.isExpired(now.Add(24 * time.Hour)); got != tc.isExpired {
+			t.Errorf("%s: isExpired = %t after a day's suspension, want %t", name, got, tc.isExpired)
+		}
+	}
+}
