@@ -17,11 +17,11 @@ func newDeadline(now time.Time, timeout time.Duration) deadline {
 	return deadline{at: now.Add(timeout), original: now.Add(timeout), checkedAt: now}
 }
 
-// skipSuspension postpones the deadline by the time for which the process has not run. It is for a wait whose request has been sent: the
-// session may have the reply.
+// skipSuspension postpones the deadline by the longest time for which the process has not run. It is for a wait whose request has been
+// sent: the session may have the reply. If all gaps were added, a process that seldom runs would wait many times its timeout.
 func (d *deadline) skipSuspension(now time.Time) {
 	if gap := now.Sub(d.checkedAt); gap > minSuspension {
-		d.at = d.at.Add(gap - deadlineCheckInterval)
+		d.at = laterTime(d.at, d.original.Add(gap-deadlineCheckInterval))
 	}
 	d.checkedAt = now
 }

@@ -25,3 +25,14 @@ func TestSuspension_ExtendsOnlyCallsThatMayHaveRun(t *testing.T) {
 		}
 	}
 }
+
+func TestSuspension_OnlyTheLongestCounts(t *testing.T) {
+	began := time.Now()
+	call := &Pending{ref: 1, unknownSends: 1, deadline: newDeadline(began, 30*time.Second)}
+	if call.isExpired(began.Add(time.Minute)) {
+		t.Error("the call has expired during its first suspension")
+	}
+	if !call.isExpired(began.Add(2 * time.Minute)) {
+		t.Error("a call of 30 s has not expired after two minutes with one check in each")
+	}
+}

@@ -109,6 +109,7 @@ namespace Gamed {
             public long RetryAt, Deadline;
             public int UnknownSends;                 // the sends that the server may have executed
             public long UnsentDeadline;              // applies while there are none
+            public long Credit;                      // the suspended time that Deadline includes
             public bool IsSent, IsCast, IsInBatch, IsOutdated;
             public GamedException Refusal;           // the last answer that may be retried
             public Room Room;                        // of a join or leave
@@ -165,7 +166,7 @@ namespace Gamed {
         public string CaPem;
         /// <summary>Speak msgpack instead of JSON, for smaller frames. Set it before the first call.</summary>
         public bool Msgpack;
-        /// <summary>How long a call may take, reconnects included. Once it has been sent, suspended time does not count.</summary>
+        /// <summary>How long a call may take, reconnects included. Once it has been sent, the longest suspension does not count.</summary>
         public TimeSpan Timeout = TimeSpan.FromSeconds(30);
         /// <summary>The default uses .NET's sockets. The client itself needs neither threads nor timers.</summary>
         public ITransport Transport;
@@ -647,8 +648,12 @@ namespace Gamed {
             if (counted == 0 && uncounted <= JumpMs) return;
             foreach (var call in calls.Concat(joins)) {
                 if (uncounted > JumpMs) call.UnsentDeadline -= uncounted;
-                if (call.UnknownSends > 0) call.Deadline += counted;
-                else call.Deadline = call.UnsentDeadline;
+                if (call.UnknownSends == 0) {
+                    call.Deadline = call.UnsentDeadline;
+                } else if (counted > call.Credit) { // only the longest gap counts, or an app that polls seldom would wait for minutes
+                    call.Deadline += counted - call.Credit;
+                    call.Credit = counted;
+                }
             }
         }
 
@@ -863,7 +868,9 @@ namespace Gamed {
         void ExtendJoins(Room room, bool isStart) {
             foreach (var join in joins.FindAll(j => j.Room == room)) {
                 if (isStart) join.ViewStarts++;
-                if (join.ViewStarts <= MaxViewStarts) join.Deadline = Now + (long)Timeout.TotalMilliseconds;
+                if (join.ViewStarts > MaxViewStarts) continue;
+                join.Deadline = Now + (long)Timeout.TotalMilliseconds;
+                join.Credit = 0;
             }
         }
 
@@ -946,7 +953,10 @@ namespace Gamed {
         void Refused(Pending call, GamedException error, Map payload) {
             if (error.Code == "rate_limited") pace.Exhaust();
             if (NotExecuted.Contains(error.Code)) call.UnknownSends--;
-            if (call.UnknownSends == 0) call.Deadline = call.UnsentDeadline;
+            if (call.UnknownSends == 0) {
+                call.Deadline = call.UnsentDeadline;
+                call.Credit = 0;
+            }
             bool mayRetry = payload.ContainsKey("retry_ms") && error.Code != "internal";
             call.RetryAt = Now + (long)(payload.Int("retry_ms") * (1 + random.NextDouble() / 4));
             call.Refusal = error;

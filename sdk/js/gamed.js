@@ -138,7 +138,7 @@ export class Client {
   }
 
   /** Sends an event to a topic and resolves with the answer. The call survives reconnects; it fails after `timeout` ms.
-   * Once it has been sent, the time for which the app is suspended does not count. */
+   * Once it has been sent, the app's longest suspension does not count. */
   call(topic, event, payload, timeout) {
     return this._begin(topic, event, payload, { timeout });
   }
@@ -438,11 +438,16 @@ export class Client {
     const counted = gap > STALL_MS ? gap - TICK_MS : 0;
     const uncounted = this._lastRun.wall - last.wall - gap;
     if (!counted && uncounted <= STALL_MS) return;
-    for (const room of this._rooms.values()) room._viewDeadline += counted;
+    // Only the longest gap counts. Otherwise a hidden tab, with one tick a minute, would wait for hours.
+    for (const room of this._rooms.values()) room._viewCredit = Math.max(room._viewCredit, counted);
     for (const call of this._calls) {
       if (uncounted > STALL_MS) call.unsentDeadline -= uncounted;
-      if (call.unknownSends) call.deadline += counted;
-      else call.deadline = call.unsentDeadline;
+      if (!call.unknownSends) {
+        call.deadline = call.unsentDeadline;
+      } else if (counted > call.credit) {
+        call.deadline += counted - call.credit;
+        call.credit = counted;
+      }
     }
   }
 
@@ -661,7 +666,8 @@ export class Client {
     if (size > FRAME_BYTES) throw new GamedError("frame_too_large", "a call has 64 KB at most");
     this._noteSuspension();
     const deadline = now() + timeout;
-    const timing = { retryAt: 0, deadline, unsentDeadline: deadline, unknownSends: 0 }; // the sends that the server may have executed
+    // unknownSends counts the sends that the server may have executed. credit is the suspended time that deadline includes.
+    const timing = { retryAt: 0, deadline, unsentDeadline: deadline, unknownSends: 0, credit: 0 };
     return { topic, event, body, size, ref: 0, isSent: false, ...timing, resolve() {}, reject() {} };
   }
 
@@ -729,7 +735,7 @@ export class Client {
   _refused(call, error, retryMS) {
     if (error.code === "rate_limited") this._pace.exhaust();
     if (NOT_EXECUTED.includes(error.code)) call.unknownSends--;
-    if (!call.unknownSends) call.deadline = call.unsentDeadline;
+    if (!call.unknownSends) Object.assign(call, { deadline: call.unsentDeadline, credit: 0 });
     const mayRetry = typeof retryMS === "number" && error.code !== "internal";
     const retryAt = now() + retryMS * (1 + Math.random() / 4);
     if (mayRetry && retryAt < call.deadline) Object.assign(call, { isSent: false, refusal: error, retryAt });
@@ -833,6 +839,7 @@ export class Room {
     this._isAsking = false; // for the whole view
     this._waits = []; // of joins, for the first view
     this._viewDeadline = 0; // for those joins; each part of the view extends it
+    this._viewCredit = 0; // the longest suspension since that deadline was set
     this._viewStarts = 0; // how often a view in several parts has begun since then
   }
 
@@ -878,14 +885,19 @@ export class Room {
     if (this._mirror.view || !this._isWanted) return undefined;
     if (this._ending) throw this._ending;
     if (this._client._hasEnded()) throw this._client._failure;
-    this._viewDeadline = now() + this._client._timeout();
+    this._restartViewDeadline();
     this._viewStarts = 0;
     return new Promise((resolve, reject) => this._waits.push((error) => (error ? reject(error) : resolve())));
   }
 
   _extendWaits({ part }) {
     if (!part) this._viewStarts++;
-    if (this._viewStarts <= MAX_VIEW_STARTS) this._viewDeadline = now() + this._client._timeout();
+    if (this._viewStarts <= MAX_VIEW_STARTS) this._restartViewDeadline();
+  }
+
+  _restartViewDeadline() {
+    this._viewDeadline = now() + this._client._timeout();
+    this._viewCredit = 0;
   }
 
   _expectsParts() {
@@ -893,7 +905,7 @@ export class Room {
   }
 
   _expireWaits() {
-    if (!this._waits.length || this._viewDeadline > now()) return;
+    if (!this._waits.length || this._viewDeadline + this._viewCredit > now()) return;
     this._endWaits(new GamedError("timeout", `the state of ${this.topic} did not come`));
   }
 

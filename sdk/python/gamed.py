@@ -83,7 +83,7 @@ def connect(*addresses, **options):
     tls        True, or an ssl.SSLContext
     msgpack    True: speak msgpack instead of JSON. Frames are smaller, and bytes arrive as bytes, not as base64
     timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError).
-               Once a call has been sent, the time for which the program is suspended does not count
+               Once a call has been sent, the program's longest suspension does not count
     on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", GamedError) and ("lost", GamedError)
     on_error   called with a GamedError when a connection attempt, a token's renewal or a resynchronization has failed
     on_push    called with (topic, event, payload) for every push, also those of topics that were not joined here
@@ -451,15 +451,17 @@ class Client:
         uncounted = self._last_run[1] - wall_before - gap
         if not counted and uncounted <= STALL:
             return
+        # Only the longest gap counts. Otherwise a program that often blocks would wait many times its timeout.
         for room in self._rooms.values():
-            room._view_deadline += counted
+            room._view_credit = max(room._view_credit, counted)
         for call in self._calls:
             if uncounted > STALL:
                 call.unsent_deadline -= uncounted
-            if call.unknown_sends:
-                call.deadline += counted
-            else:
+            if not call.unknown_sends:
                 call.deadline = call.unsent_deadline
+            elif counted > call.credit:
+                call.deadline += counted - call.credit
+                call.credit = counted
 
     async def _tick(self):
         was_skipped = False
@@ -753,7 +755,7 @@ class Client:
         if error.code in NOT_EXECUTED:
             call.unknown_sends -= 1
         if not call.unknown_sends:
-            call.deadline = call.unsent_deadline
+            call.deadline, call.credit = call.unsent_deadline, 0
         may_retry = retry_ms is not None and error.code != "internal"
         retry_at = _now() + (retry_ms or 0) / 1000 * random.uniform(1, 1.25)
         if may_retry and retry_at < call.deadline:
@@ -864,6 +866,7 @@ class Room:
         self._asking = None  # the last call for the whole view
         self._waits = []  # futures of the joins that wait for the first view; their result is an error or None
         self._view_deadline = 0  # for those joins; each part of the view extends it
+        self._view_credit = 0  # the longest suspension since that deadline was set
         self._view_starts = 0  # how often a view in several parts has begun since then
         self._failure = None  # why no view will come any more
 
@@ -906,7 +909,7 @@ class Room:
             return
         error = self._failure
         if not error:
-            self._view_deadline, self._view_starts = _now() + self._client._timeout, 0
+            self._view_deadline, self._view_credit, self._view_starts = _now() + self._client._timeout, 0, 0
             self._waits.append(asyncio.get_running_loop().create_future())
             error = await self._waits[-1]
         if error:
@@ -916,13 +919,13 @@ class Room:
         if not push.get("part"):
             self._view_starts += 1
         if self._view_starts <= MAX_VIEW_STARTS:
-            self._view_deadline = _now() + self._client._timeout
+            self._view_deadline, self._view_credit = _now() + self._client._timeout, 0
 
     def _expects_parts(self):
         return bool(self._waits) or self._mirror.is_partial()
 
     def _expire_waits(self):
-        if self._waits and self._view_deadline <= _now():
+        if self._waits and self._view_deadline + self._view_credit <= _now():
             self._wake_waits(GamedError("timeout", f"the state of {self.topic} did not come"))
 
     def _end_waits(self, error):
@@ -1000,6 +1003,7 @@ class _Call:
         self.ref = 0  # 0: never sent
         self.unknown_sends = 0  # the sends that the server may have executed
         self.unsent_deadline = deadline  # applies while there are none
+        self.credit = 0  # the suspended time that deadline includes
         self.attempt = 0  # the connection on which it was sent first
         self.answer = None  # a future; None for casts and for the client's own joins
         self.room = None  # of a join or leave
