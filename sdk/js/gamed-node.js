@@ -12,6 +12,7 @@ export * from "./gamed.js";
 
 const MAX_FRAME_BYTES = 1 << 20;
 const ATTEMPT_DELAY_MS = 250; // the head start of each IP address over the next
+const LINGER_MS = 2000; // for the last writes of a closed socket, such as BYE
 
 /** Connects a player. "HOST:PORT" and "tls://HOST:PORT" use TCP. https, http, wss and ws use WebSocket. */
 export function connect(addresses, options) {
@@ -134,10 +135,16 @@ function dial(target, on) {
     take(Buffer.alloc(0));
   };
 
+  // end() only half-closes, and a dead server never closes its half.
+  const linger = () => {
+    socket.off("data", take).end().unref();
+    setTimeout(() => socket.destroy(), LINGER_MS).unref();
+  };
+
   begin().catch((error) => on.close(error || "the connection was closed"));
   return {
     write: (frame) => socket.write(framing.delimit(frame)),
-    close: () => (socket ? socket.end().unref() : opening.abort()),
+    close: () => (socket ? linger() : opening.abort()),
   };
 }
 
