@@ -24,8 +24,9 @@ const (
 
 // viewDiff is the pushes that bring members from one view to the next. It is immutable, and all its transfers share it.
 type viewDiff struct {
-	viewChange
-	chunks [][]byte
+	current *delta.View // the view that it leads to
+	isWhole bool        // it needs no earlier view
+	chunks  [][]byte
 }
 
 func (d *viewDiff) heldBytes() int { return len(d.current.Bytes) + totalBytes(d.chunks) }
@@ -66,14 +67,14 @@ func (r *Entity) findOrComputeDiff(change viewChange) (viewDiff, error) {
 	if change.old == nil {
 		for t := range r.transfers {
 			known := t.diff.current
-			if t.diff.old == nil && known.Version == change.current.Version && bytes.Equal(known.Bytes, change.current.Bytes) {
+			if t.diff.isWhole && known.Version == change.current.Version && bytes.Equal(known.Bytes, change.current.Bytes) {
 				return *t.diff, nil
 			}
 		}
 	}
 
 	chunks, err := r.local.differ.Diff(change.old, change.current)
-	return viewDiff{viewChange: change, chunks: chunks}, err
+	return viewDiff{current: change.current, isWhole: change.old == nil, chunks: chunks}, err
 }
 
 // beginTransfers sends the first step of a diff. For most diffs that is all.
@@ -159,7 +160,8 @@ func (r *Entity) continueTransfers(now time.Time, account *relayAccount, receipt
 	}
 }
 
-// abortLargestTransfers closes the sockets of the slow members who hold the largest diff. Their clients resume, and start again.
+// abortLargestTransfers closes the sockets of the slow members who hold the largest diff in this room and on this relay. Their clients
+// resume, and start again.
 func (r *Entity) abortLargestTransfers(slow []*viewTransfer) {
 	largest := slices.MaxFunc(slow, func(a, b *viewTransfer) int { return cmp.Compare(a.diff.heldBytes(), b.diff.heldBytes()) }).diff
 	goaway := wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeSlowConsumer, RetryMS: 1000,
