@@ -1594,19 +1594,31 @@ namespace Gamed {
         }
 
         public static async Task Upgrade(Stream stream, Uri url) {
+            string key = Convert.ToBase64String(RandomBytes(16));
             var request = Encoding.UTF8.GetBytes("GET " + url.PathAndQuery + " HTTP/1.1\r\nHost: " + url.Authority + "\r\n" +
                 "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n" +
-                "Sec-WebSocket-Key: " + Convert.ToBase64String(RandomBytes(16)) + "\r\n\r\n");
+                "Sec-WebSocket-Key: " + key + "\r\n\r\n");
             await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
 
-            // The server sends no frame before HELLO, so this reads nothing beyond the response.
+            // A frame may follow the response at once, so this reads single bytes.
             string head = "";
-            for (var piece = new byte[1024]; !head.Contains("\r\n\r\n") && head.Length < MaxHeadBytes;) {
+            for (var piece = new byte[1]; !head.EndsWith("\r\n\r\n", StringComparison.Ordinal) && head.Length < MaxHeadBytes;) {
                 int n = await stream.ReadAsync(piece, 0, piece.Length).ConfigureAwait(false);
                 head += n > 0 ? Encoding.ASCII.GetString(piece, 0, n) : throw new EndOfStreamException("the connection was closed");
             }
             string status = head.Split('\r')[0];
             if (status.Split(' ').ElementAtOrDefault(1) != "101") throw new IOException("the WebSocket was refused: " + status);
+
+            const string Name = "Sec-WebSocket-Accept:";
+            string accept = head.Split('\n').FirstOrDefault(line => line.StartsWith(Name, StringComparison.OrdinalIgnoreCase));
+            accept = accept?.Substring(Name.Length).Trim();
+            if (accept != AcceptOf(key)) throw new IOException("the response has a wrong Sec-WebSocket-Accept");
+        }
+
+        static string AcceptOf(string key) {
+            using (var sha1 = SHA1.Create()) {
+                return Convert.ToBase64String(sha1.ComputeHash(Encoding.ASCII.GetBytes(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11")));
+            }
         }
 
         static byte[] RandomBytes(int count) {

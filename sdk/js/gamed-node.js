@@ -13,6 +13,7 @@ export * from "./gamed.js";
 const MAX_FRAME_BYTES = 1 << 20;
 const ATTEMPT_DELAY_MS = 250; // the head start of each IP address over the next
 const LINGER_MS = 2000; // for the last writes of a closed socket, such as BYE
+const WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"; // RFC 6455
 
 /** Connects a player. "HOST:PORT" and "tls://HOST:PORT" use TCP. https, http, wss and ws use WebSocket. */
 export function connect(addresses, options) {
@@ -91,16 +92,21 @@ async function post(target, { headers, body, signal }) {
 
 // Makes a WebSocket of a socket, and returns the bytes that have followed the response.
 function upgrade(socket, target) {
+  const key = crypto.randomBytes(16).toString("base64");
+  const accept = crypto.createHash("sha1").update(key).update(WEBSOCKET_GUID).digest("base64");
   const headers = {
     Connection: "Upgrade",
     Upgrade: "websocket",
-    "Sec-WebSocket-Key": crypto.randomBytes(16).toString("base64"),
+    "Sec-WebSocket-Key": key,
     "Sec-WebSocket-Version": "13",
     "Sec-WebSocket-Extensions": "permessage-deflate; server_no_context_takeover",
   };
   return new Promise((resolve, reject) => {
     request(socket, { ...target, path: (target.path || "/") + target.query }, "GET", headers)
-      .on("upgrade", (_response, _socket, rest) => resolve(rest))
+      .on("upgrade", (response, _socket, rest) => {
+        if (response.headers["sec-websocket-accept"] === accept) resolve(rest);
+        else reject(new Error("the response has a wrong Sec-WebSocket-Accept"));
+      })
       .on("response", ({ statusCode, statusMessage }) => reject(new Error(`the WebSocket was refused: ${statusCode} ${statusMessage}`)))
       .on("error", reject)
       .end();

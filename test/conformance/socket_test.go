@@ -3,9 +3,16 @@
 package conformance
 
 import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/gobwas/ws"
 
 	"gamed/internal/testkit"
 )
@@ -43,5 +50,33 @@ func TestSocket_NodeClosesWithoutTheServer(t *testing.T) {
 			_, err := conn.Write([]byte{0})
 			return err != nil
 		})
+	}
+}
+
+// The server writes its response and a GOAWAY in one piece.
+func TestSocket_ChecksTheUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, lib := range libraries() {
+		if lib.name != "js" && lib.name != "csharp" {
+			continue
+		}
+		for want, acceptPrefix := range map[string]string{"banned": "", "Sec-WebSocket-Accept": "wrong"} {
+			app, conn := dialRawServer(t, lib, "ws://")
+			var response bytes.Buffer
+			_, err := ws.Upgrade(duplex{bufio.NewReader(conn), &response})
+			testkit.Must(t, err)
+			testkit.Must(t, ws.WriteFrame(&response, ws.NewTextFrame([]byte(`[8,{"code":"banned","reason":"","retry_ms":-1}]`))))
+			_, err = io.WriteString(conn, strings.Replace(response.String(), "Accept: ", "Accept: "+acceptPrefix, 1))
+			testkit.Must(t, err)
+
+			select {
+			case report := <-app.Reports():
+				if !strings.Contains(fmt.Sprint(report), want) {
+					t.Errorf("%s reports %v, want %s", lib.name, report, want)
+				}
+			case <-time.After(testkit.Timeout):
+				t.Errorf("%s reports nothing, want %s", lib.name, want)
+			}
+		}
 	}
 }
