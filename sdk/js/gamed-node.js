@@ -203,7 +203,8 @@ class WebSocketFraming {
   cut(bytes) {
     if (bytes.length < 2) return null;
     const [first, short] = bytes;
-    if (first & RESERVED || short & MASKED) throw new Error("no WebSocket frame of a server");
+    const isBadControlFrame = (first & 15) >= CLOSE && (first & (FINAL | COMPRESSED)) !== FINAL; // such as the "H" of an HTTP response
+    if (first & RESERVED || short & MASKED || isBadControlFrame) throw new Error("no WebSocket frame of a server");
     const start = { 126: 4, 127: 10 }[short] || 2;
     if (bytes.length < start) return null;
     const length = short < 126 ? short : bytes.subarray(2, start).reduce((sum, byte) => 256 * sum + byte, 0);
