@@ -369,6 +369,7 @@ func TestSimAudit_DoesNotWaitForOtherOwners(t *testing.T) {
 
 // Members join, leave and are removed without a pause, over slow links. Nothing fails, so no socket may be closed.
 func TestSimAudit_ChurnClosesNoSocket(t *testing.T) {
+	const checks = 4
 	seeds(t, 1, 20, func(w *world) {
 		w.hasAudit = true
 		w.buildCluster(3, 0, true, "memory")
@@ -378,7 +379,7 @@ func TestSimAudit_ChurnClosesNoSocket(t *testing.T) {
 		for i := range 18 {
 			all = append(all, w.addListener(fmt.Sprint("d", i), fmt.Sprint("den:", i%3), w.slots[i/3%3]))
 		}
-		w.run(70*time.Second, func() bool {
+		w.run(10*time.Minute, func() bool {
 			switch l, other := pick(w.rnd, all...), pick(w.rnd, all...); {
 			case len(l.open) > 0:
 			case w.rnd.IntN(3) > 0:
@@ -386,11 +387,12 @@ func TestSimAudit_ChurnClosesNoSocket(t *testing.T) {
 			default:
 				l.callTopic(other.topic, "remove", whom{Player: other.name}, ignoreReply)
 			}
-			return false
+			return w.messages[envelope.AuditCheck] >= checks
 		})
+		w.run(time.Second, nil)
 
-		if w.messages[envelope.AuditCheck] == 0 {
-			w.fail("the churn has caused no check")
+		if got := w.messages[envelope.AuditCheck]; got < checks {
+			w.fail("the churn has caused %d checks, want %d", got, checks)
 		}
 		if i := slices.IndexFunc(all, func(l *listener) bool { return l.sockets > 1 }); i >= 0 {
 			w.fail("the socket of %s was closed", all[i].name)
