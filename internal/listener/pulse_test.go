@@ -38,12 +38,13 @@ func TestHeartbeat_SentWhileACallArrivesSlowly(t *testing.T) {
 	p.frame()
 
 	frame := call(1, "a long call")
-	for i := range 3 {
+	p.sendAndAwaitRead(s, frame[:1]) // the server has set the frame's deadline when it reads the next byte
+	for i := 1; i < 4; i++ {
 		p.sendAndAwaitRead(s, frame[i:i+1])
 		s.clock.advance(uploadPulseInterval + 2*tick)
 		p.expectPulse(0)
 	}
-	p.send(frame[3:])
+	p.send(frame[4:])
 	p.expectReply(1, "a long call")
 }
 
