@@ -50,7 +50,8 @@ func (p *Entity) compareTopics(now time.Time, gatewayHash uint64) {
 	s := p.session
 	ownHash := s.sample.Stable()
 	mayBeJoining := slices.ContainsFunc(s.openCalls, func(o openCall) bool { return o.forwarded != nil })
-	if gatewayHash != 0 && ownHash != 0 && gatewayHash != ownHash && !mayBeJoining {
+	areBothStable := gatewayHash != 0 && ownHash != 0
+	if areBothStable && gatewayHash != ownHash && !mayBeJoining {
 		p.dismissSocket(now, resumeGoaway("this connection does not get the topics of its session: resume"))
 	}
 }
