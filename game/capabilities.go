@@ -49,7 +49,7 @@ var modeOfOrigin = [...]codec.Mode{part.AnyVersion: codec.Lenient, part.ThisVers
 func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origin part.Origin) (ignored int, err error) {
 	switch read := l.payloadCheckers[handlerID{Kind: "game.OnDeliver", Name: event}]; {
 	case read != nil:
-		return read(payload, modeOfOrigin[origin])
+		return read(Payload(payload), modeOfOrigin[origin])
 	case strings.HasPrefix(event, "."): // reserved for the server
 		return 0, nil
 	}
@@ -62,7 +62,7 @@ func (l *handlers[S, C]) checkOutcome(event string, sent part.Payload) (ignored 
 	if read == nil {
 		return 0, false
 	}
-	ignored, err := read(sent, codec.Unchecked)
+	ignored, err := read(Payload(sent), codec.Unchecked)
 	if err != nil { // unreadable: all keys count as ignored. In the version that sent it, the handler runs and panics with the error
 		ignored = math.MaxInt32
 	}

@@ -48,17 +48,17 @@ func (e Event[T]) nameFor(payload any) string {
 }
 
 func (e Event[T]) encodeForClient(v T) Payload {
-	return typed.EncodePayload(typed.MustEncoder[T](string(e), codec.Message), &v)
+	return encodePayload(typed.MustEncoder[T](string(e), codec.Message), &v)
 }
 
 // encodeForPart encodes a payload that is sent to another part, not to a client.
 func (e Event[T]) encodeForPart(v T) Payload {
-	return typed.EncodePayload(typed.MustEncoder[T](string(e), codec.Own), &v)
+	return encodePayload(typed.MustEncoder[T](string(e), codec.Own), &v)
 }
 
 // OnReplay updates a broadcast that a reconnecting member gets late, such as the seconds left. It must be read-only.
 func OnReplay[S, T any](event Event[T], f func(s S, c *RoomContext, old T, isNewest bool) T) Handler[S, *RoomContext] {
-	decode := typed.MustDecoder[T](string(event))
+	decode := mustDecoder[T](string(event))
 	replay := func(s *S, c *RoomContext, old Payload, isNewest bool) Payload {
 		return event.encodeForClient(f(*s, c, decode(old), isNewest))
 	}

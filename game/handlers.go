@@ -282,14 +282,14 @@ func newEventHandler[S any, C AnyContext, In, Out any](
 	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
 	call := func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error) {
 		var v In
-		if _, err := typed.DecodePayload(in, p, &v, from.mode); err != nil {
+		if _, err := decodePayload(in, p, &v, from.mode); err != nil {
 			return nil, err, nil
 		}
 		result, err := f(s, c, v)
 		if err != nil {
 			return nil, nil, err
 		}
-		return typed.EncodePayload(out, &result), nil, nil
+		return encodePayload(out, &result), nil, nil
 	}
 	return &eventHandler[S, C]{event: event, signature: signature, call: call}
 }

@@ -217,7 +217,7 @@ func (l *lobby) OnDelivered(c *part.Context, d *part.Delivery) {
 }
 
 func (l *lobby) finishReservation(c *part.Context, d *part.Delivery) {
-	r := decodeReservation(d.Payload)
+	r := decodeReservation(Payload(d.Payload))
 	if d.Code == protocol.CodeOK {
 		c.ReplyTo(r.Caller, part.NewMap().Text("topic", d.To.Topic))
 		return

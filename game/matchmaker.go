@@ -40,7 +40,7 @@ func Matchmaker[S, T any](
 ) Handler[S, *RoomContext] {
 	mustBeWish[T]()
 	m := newMatchmaker(rule)
-	decode := typed.MustDecoder[T](queueEvent)
+	decode := mustDecoder[T](queueEvent)
 	return newHandler(handlerID{Kind: "game.Matchmaker"}, func(l *handlers[S, *RoomContext]) {
 		l.matchmaker = m
 		if begin != nil {
@@ -73,7 +73,7 @@ func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, 
 
 func mustBeWish[T any]() {
 	var wish T
-	fields := typed.EncodePayload(typed.MustCodec[T](queueEvent, codec.Own), &wish).Fields()
+	fields := encodePayload(typed.MustCodec[T](queueEvent, codec.Own), &wish).Fields()
 	if fields.Err() != nil || fields.Raw("party") != nil {
 		panic(fmt.Sprintf("game: the wish of a ticket must be a struct without a field Party, not %T", wish))
 	}
@@ -137,13 +137,13 @@ type matchmaker struct {
 
 func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
 	own := typed.MustCodec[T](queueEvent, codec.Own)
-	decode := typed.MustDecoder[T](queueEvent)
+	decode := mustDecoder[T](queueEvent)
 	reader := func(from payloadSource) func(Payload) (Payload, error) {
 		in := typed.MustCodec[T](queueEvent, from.use)
 		return func(p Payload) (Payload, error) {
 			var wish T
-			_, err := typed.DecodePayload(in, p, &wish, from.mode)
-			return typed.EncodePayload(own, &wish), err
+			_, err := decodePayload(in, p, &wish, from.mode)
+			return encodePayload(own, &wish), err
 		}
 	}
 
@@ -192,7 +192,7 @@ func validateMatches[T any](result [][]Ticket[T], waiting []encodedTicket) []mat
 // rejected matches.
 func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
-	wish, err := l.matchmaker.readWish[m.Event](m.Payload)
+	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))
 	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
 		return err
 	}
@@ -299,12 +299,12 @@ func (l *lobby) makeMatches(c *part.Context) {
 	}
 }
 
-var decodeMatch = typed.MustDecoder[match](matchEvent)
+var decodeMatch = mustDecoder[match](matchEvent)
 
 // finishMatch removes the tickets of a match, unless its room has rejected it and they are requeued.
 func finishMatch(c *part.Context, d *part.Delivery) {
 	isRejected := d.Code != protocol.CodeOK
-	for _, t := range decodeMatch(d.Payload).Tickets {
+	for _, t := range decodeMatch(Payload(d.Payload)).Tickets {
 		if isRejected && requeueTicket(c, t.Players, d.To.Topic) {
 			continue
 		}

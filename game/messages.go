@@ -34,17 +34,17 @@ type payloadChecker func(Payload, codec.Mode) (ignored int, err error)
 
 func newPayloadChecker[T any](event string) payloadChecker {
 	c := typed.MustCodec[T](event, codec.Own)
-	return func(p Payload, mode codec.Mode) (int, error) { return typed.DecodePayload(c, p, new(T), mode) }
+	return func(p Payload, mode codec.Mode) (int, error) { return decodePayload(c, p, new(T), mode) }
 }
 
 // OnDelivered reports the outcome of Deliver to the sender, exactly once. Use it to compensate for a rejection, for example with a refund.
 // Without this hook, a rejected message becomes a dead letter.
 func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
 	key := handlerID{Kind: "game.OnDelivered", Name: string(event)}
-	decode := typed.MustDecoder[In](string(event))
+	decode := mustDecoder[In](string(event))
 	return newHandler(key, func(l *handlers[S, C]) {
 		l.payloadCheckers[key] = newPayloadChecker[In](key.Name)
-		l.hooks.Outcomes[key] = func(s *S, c C, sent, _ Payload, err error) { f(s, c, decode(sent), err) }
+		l.hooks.Outcomes[key] = func(s *S, c C, sent, _ part.Payload, err error) { f(s, c, decode(Payload(sent)), err) }
 	})
 }
 
@@ -79,16 +79,16 @@ func OnReply[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S,
 
 // answerHandler makes the handler for the reply to Ask, or for the result of a task.
 func answerHandler[S any, C AnyContext, In, Out any](key handlerID, mode codec.Mode, f func(*S, C, In, Out, error)) Handler[S, C] {
-	decode := typed.MustDecoder[In](key.Name)
+	decode := mustDecoder[In](key.Name)
 	out := typed.MustCodec[Out](key.Name, codec.Own)
-	handle := func(s *S, c C, sent, p Payload, err error) {
+	handle := func(s *S, c C, sent, p part.Payload, err error) {
 		var answer Out
 		if err == nil {
 			if _, decodeErr := typed.DecodePayload(out, p, &answer, mode); decodeErr != nil {
 				err = Refuse(protocol.CodeInvalid, "reply to %s: %v", key.Name, decodeErr)
 			}
 		}
-		f(s, c, decode(sent), answer, err)
+		f(s, c, decode(Payload(sent)), answer, err)
 	}
 	return newHandler(key, func(l *handlers[S, C]) { l.hooks.Outcomes[key] = handle })
 }

@@ -130,14 +130,14 @@ func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eve
 	}
 
 	p.createOrUpgradeState(ctx)
-	answer, decodeErr, handlerErr := h.call(&p.state, ctx, payload)
+	answer, decodeErr, handlerErr := h.call(&p.state, ctx, Payload(payload))
 	c.Outcome().MayChange = !h.isReadOnly && decodeErr == nil
 	if err := cmp.Or(decodeErr, handlerErr); err != nil {
 		answerWithError(c, err, handlerErr != nil)
 		return false
 	}
 
-	c.ReplyPayload(answer)
+	c.ReplyPayload(part.Payload(answer))
 	if !h.isReadOnly || c.Outcome().Changed {
 		p.saveStateIfChanged(c)
 	}
@@ -185,7 +185,7 @@ func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, 
 	p.runOutcomeHandler(ctx, handler, sent, a)
 }
 
-func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Payload, a part.Reply) {
+func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent part.Payload, a part.Reply) {
 	var err error
 	if a.Code != protocol.CodeOK {
 		err = &Refusal{a.Code, a.Text}

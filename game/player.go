@@ -41,12 +41,12 @@ func (p *typedPlayer[S]) OnCall(c *part.Context, m *part.Message) {
 	case p.onOther != nil:
 		p.createOrUpgradeState(ctx)
 		c.Outcome().MayChange = !p.isStateless
-		answer, err := p.onOther(&p.state, ctx, m.Event, m.Payload)
+		answer, err := p.onOther(&p.state, ctx, m.Event, Payload(m.Payload))
 		if err != nil {
 			answerWithError(c, err, true)
 			return
 		}
-		c.ReplyPayload(answer)
+		c.ReplyPayload(part.Payload(answer))
 		p.saveStateIfChanged(c)
 	case strings.HasPrefix(m.Event, "."): // reserved for the server
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)

@@ -2,7 +2,6 @@ package game
 
 import (
 	"gamed/internal/part"
-	"gamed/internal/part/typed"
 	"gamed/protocol"
 )
 
@@ -59,11 +58,11 @@ func proposeCode(c *part.Context, r reservation) {
 	c.Deliver(part.Address{Topic: c.Me.Topic + string(code)}, privateEvent, r)
 }
 
-var decodeReservation = typed.MustDecoder[reservation](privateEvent)
+var decodeReservation = mustDecoder[reservation](privateEvent)
 
 // finishPrivateRoom handles the outcome of proposeCode.
 func finishPrivateRoom(c *part.Context, d *part.Delivery) {
-	switch r := decodeReservation(d.Payload); {
+	switch r := decodeReservation(Payload(d.Payload)); {
 	case d.Code == protocol.CodeOK:
 		_, code, _ := protocol.SplitTopic(d.To.Topic)
 		c.ReplyTo(r.Caller, privateRoom{Topic: d.To.Topic, Code: code})

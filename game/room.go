@@ -56,18 +56,18 @@ func (r *typedRoom[S]) OnCall(c *part.Context, m *part.Message) {
 		c.Fail(protocol.CodeNotFound, "%s has closed, or was never opened: ask %s: for a room", c.Me.Topic, name)
 	case r.takesReservation(m):
 		r.createOrUpgradeState(ctx)
-		if err := r.handleReservation(ctx, m.Payload); err != nil {
+		if err := r.handleReservation(ctx, Payload(m.Payload)); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
 	case m.IsDeliver && m.Event == matchEvent && r.matchmaker != nil:
 		r.createOrUpgradeState(ctx)
-		if err := r.beginMatch(ctx, decodeMatch(m.Payload)); err != nil {
+		if err := r.beginMatch(ctx, decodeMatch(Payload(m.Payload))); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
 	case m.IsDeliver && m.Event == privateEvent && r.onPrivateOpen != nil:
-		if err := r.openPrivateRoom(ctx, decodeReservation(m.Payload)); err != nil {
+		if err := r.openPrivateRoom(ctx, decodeReservation(Payload(m.Payload))); err != nil {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
@@ -285,7 +285,7 @@ func (r *typedRoom[S]) Status() (status part.Status) {
 // OnReplay implements part.Room.
 func (r *typedRoom[S]) OnReplay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {
-		return f(&r.state, r.prepareContext(c, ""), old, offset == c.StreamOffset())
+		return part.Payload(f(&r.state, r.prepareContext(c, ""), Payload(old), offset == c.StreamOffset()))
 	}
 	return old
 }

@@ -74,7 +74,7 @@ func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 			view, _, _ = r.view.call(s, ctx, nil) // View has no error
 		})
 	}
-	return completeView(view, c.StreamOffset(), r.appendSyncView != nil)
+	return completeView(part.Payload(view), c.StreamOffset(), r.appendSyncView != nil)
 }
 
 // completeView adds the server's keys to the reply to join.

@@ -52,8 +52,8 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 		return Refuse(protocol.CodeInvalid, "%s: the argument of a task is too long", t.Name)
 	}
 
-	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, arg)
-	ctx.raw().AddEffect(part.Effect{Kind: part.EffectStartTask, Event: name, Payload: arg, Name: tag})
+	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, part.Payload(arg))
+	ctx.raw().AddEffect(part.Effect{Kind: part.EffectStartTask, Event: name, Payload: part.Payload(arg), Name: tag})
 	return nil
 }
 
@@ -61,7 +61,7 @@ const maxTaskArgBytes = 16 << 10
 
 // Stop cancels this part's tasks with this argument. OnResult does not run for them.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
-	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, Event[In](t.Name).encodeForPart(in))
+	tag := typed.EncodeTag(handlerID{Kind: "game.OnResult", Name: t.Name}, part.Payload(Event[In](t.Name).encodeForPart(in)))
 	c.baseContext().raw().AddEffect(part.Effect{Kind: part.EffectStopTask, Name: tag})
 }
 
@@ -70,7 +70,7 @@ func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 // Run's error is logged. err has its text only if it came from [Refuse], so it is safe to pass err on to a client.
 // Put outcomes that the handler must tell apart into Out.
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
-	decode := typed.MustDecoder[In](t.Name)
+	decode := mustDecoder[In](t.Name)
 	out := typed.MustCodec[Out](t.Name, codec.Own)
 	raw := &part.Task{
 		Timeout:           t.Timeout,
@@ -80,7 +80,7 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 		RestartOnFailover: t.RestartOnFailover,
 	}
 	raw.Run = func(ctx context.Context, arg part.Payload) (part.Payload, error) {
-		result, err := t.Run(ctx, decode(arg))
+		result, err := t.Run(ctx, decode(Payload(arg)))
 		if refusal, ok := errors.AsType[*Refusal](err); ok {
 			return nil, part.TaskRefusal(refusal.Text)
 		}

@@ -77,7 +77,7 @@ func OnQueryResult[S, In any, E game.Name[In]](event E, f func(*S, *game.RoomCon
 	decode := typed.MustDecoder[In](string(event))
 	return newHook("OnQueryResult", string(event), func(l *typed.Hooks[S, *game.RoomContext]) {
 		l.OnQueryResult[string(event)] = func(s *S, c *game.RoomContext, request part.TallyRequest, sum *part.Tally, missing part.Uncounted) {
-			f(s, c, decode(game.Payload(request.Query.Arg)), newQueryResult(request, sum, missing))
+			f(s, c, decode(part.Payload(request.Query.Arg)), newQueryResult(request, sum, missing))
 		}
 	})
 }

@@ -17,7 +17,7 @@ import (
 func Standing[S, T any](f func(S, *game.RoomContext) T) game.Handler[S, *game.RoomContext] {
 	out := typed.MustCodec[T]("Standing", codec.Own)
 	return newHook("Standing", "", func(l *typed.Hooks[S, *game.RoomContext]) {
-		l.Standing = func(s *S, c *game.RoomContext) game.Payload { return typed.EncodePayload(out, new(f(*s, c))) }
+		l.Standing = func(s *S, c *game.RoomContext) part.Payload { return typed.EncodePayload(out, new(f(*s, c))) }
 	})
 }
 

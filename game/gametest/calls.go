@@ -84,7 +84,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 		w.deliverToEntity(*e)
 	}
 
-	effect := part.Effect{Address: part.Address(to), Event: event, Payload: w.encodePayload(payload)}
+	effect := part.Effect{Address: part.Address(to), Event: event, Payload: part.Payload(w.encodePayload(payload))}
 	endpoint.Add(&change, w.Now(), from.Topic, &effect, deliver.Terms{})
 	endpoint.Flush(&change, w.Now(), key, out)
 	w.runUntilIdle()

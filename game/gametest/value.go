@@ -50,7 +50,7 @@ func (v Value) Bool(key string) bool { v.tb.Helper(); return readField(v, key, (
 
 // Value reads a map inside the map.
 func (v Value) Value(key string) Value {
-	return Value{v.tb, readField(v, key, (*payload.Fields).Raw)}
+	return Value{v.tb, game.Payload(readField(v, key, (*payload.Fields).Raw))}
 }
 
 // Ints reads a list of integers.

@@ -51,10 +51,10 @@ type wordMemory struct {
 
 // Pushed implements part.TextHistory.
 func (m wordMemory) Pushed(event string) part.Payload {
-	return m.player.lastPushes[m.topic+" "+event]
+	return part.Payload(m.player.lastPushes[m.topic+" "+event])
 }
 
 // Replied implements part.TextHistory.
 func (m wordMemory) Replied(event string) part.Payload {
-	return m.player.lastReplies[m.topic+" "+event]
+	return part.Payload(m.player.lastReplies[m.topic+" "+event])
 }

@@ -16,7 +16,7 @@ func Locate(c game.AnyContext, a game.Address) string {
 func Find(c game.AnyContext, player string) {
 	typed.RequireHandler(c, onFound.Kind, "")
 	entity := part.Address{Player: player} // without a topic, the player's entity replies instead of one of its parts
-	typed.Raw(c).Ask(entity, "find", nil, typed.EncodeTag(onFound, game.Encode(player)))
+	typed.Raw(c).Ask(entity, "find", nil, typed.EncodeTag(onFound, part.PayloadOf(player)))
 }
 
 // OnFound gets the result of [Find]. err is not_found without a session, or unavailable after 5 s.
@@ -24,7 +24,7 @@ func OnFound[S any, C game.AnyContext](f func(s *S, c C, player string, isConnec
 	decodeName := typed.MustDecoder[string]("OnFound")
 	decodeFound := typed.MustDecoder[struct{ Socket bool }]("OnFound")
 	typed.Declare(&h, onFound, func(l *typed.Hooks[S, C]) {
-		l.Outcomes[onFound] = func(s *S, c C, sent, reply game.Payload, err error) {
+		l.Outcomes[onFound] = func(s *S, c C, sent, reply part.Payload, err error) {
 			f(s, c, decodeName(sent), err == nil && decodeFound(reply).Socket, err)
 		}
 	})

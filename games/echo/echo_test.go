@@ -15,7 +15,7 @@ import (
 func TestEcho_RepliesWithSameBytes(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	payloads := map[string]game.Payload{
-		"map":  part.NewMap().Int("a", 1).Text("b", "<&>").Payload(),
+		"map":  game.Payload(part.NewMap().Int("a", 1).Text("b", "<&>").Payload()),
 		"list": game.Encode([]any{1, "two", nil, 3.5, true}),
 		"bin":  wire.AppendBin(nil, []byte{0, 255}),
 		"int":  wire.AppendUint(nil, 1<<63+1),

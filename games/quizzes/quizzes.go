@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/protocol/payload"
 )
@@ -20,7 +21,7 @@ func Parse(json []byte) (trivia.Show, error) {
 	if err != nil {
 		return trivia.Show{}, fmt.Errorf("show: %w", err)
 	}
-	return trivia.ReadShow(b)
+	return trivia.ReadShow(game.Payload(b))
 }
 
 // Names returns the names of the built-in shows, sorted.

@@ -8,6 +8,7 @@ import (
 
 	"gamed/game"
 	"gamed/protocol"
+	"gamed/protocol/payload"
 )
 
 // This file has the events of the editor on the host's page.
@@ -176,7 +177,7 @@ func (e questionEdit) applyTo(list []Question) ([]Question, error) {
 	}
 
 	list = setAt(list, e.Q-1, question)
-	if all := game.Encode(list); len(all) > protocol.MaxFrameIn || all.Check() != nil {
+	if all := game.Encode(list); len(all) > protocol.MaxFrameIn || payload.Payload(all).Check() != nil {
 		return nil, game.Refuse(protocol.CodeConflict, "the show is full: remove or shorten a question")
 	}
 	return list, nil

@@ -13,6 +13,7 @@ import (
 	"gamed/games/bank"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
+	"gamed/protocol/payload"
 )
 
 // archipelago is a hub and its islands, each a World, with the bridges between them.
@@ -844,7 +845,7 @@ func TestBridge_CorruptMessagesCauseNoPanic(t *testing.T) {
 			for spoilt := 0; spoilt < 5 && len(p.message) > 0; spoilt++ {
 				message := p.message.Clone()
 				message[a.random.IntN(len(message))] = byte(a.random.IntN(256))
-				if message.Check() == nil { // the listener rejects malformed messages
+				if payload.Payload(message).Check() == nil { // the listener rejects malformed messages
 					p.ends[p.side].Start(a.topic, p.events[p.side], message)
 				}
 			}

@@ -1,6 +1,6 @@
 // Package payload encodes and decodes the values in calls, replies and pushes.
 //
-// Games and the Go client share it: client.Payload and game.Payload are aliases of [Payload]. No method modifies a Payload,
+// Games and the Go client share it: client.Payload is an alias of [Payload], and game.Payload converts to it. No method modifies a Payload,
 // so goroutines may share one. A [Fields] is not safe for concurrent use.
 package payload
 

@@ -42,7 +42,17 @@ func convertGame(g game.Game) part.Game {
 func convertWord(w game.TextCommand) part.TextCommand {
 	converted := part.TextCommand{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
 	if w.Parse != nil {
-		converted.Parse = func(args string, mem part.TextHistory) (part.Payload, error) { return w.Parse(args, mem) }
+		converted.Parse = func(args string, mem part.TextHistory) (part.Payload, error) {
+			payload, err := w.Parse(args, historyAdapter{raw: mem})
+			return part.Payload(payload), err
+		}
 	}
 	return converted
 }
+
+// historyAdapter implements game.TextHistory.
+type historyAdapter struct{ raw part.TextHistory }
+
+func (m historyAdapter) Pushed(event string) game.Payload { return game.Payload(m.raw.Pushed(event)) }
+
+func (m historyAdapter) Replied(event string) game.Payload { return game.Payload(m.raw.Replied(event)) }

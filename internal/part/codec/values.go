@@ -177,12 +177,17 @@ func AppendRaw(b, value []byte) []byte {
 	return wire.AppendNil(b)
 }
 
-// payloadPackage is the import path of package payload, also after the module was renamed.
-var payloadPackage = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/part/codec") + "protocol/payload"
+// module is the path of this module, with a slash at its end.
+var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/part/codec")
 
-// isPayload reports whether t is payload.Payload. It compares names, because that package imports this one.
+// isPayload reports whether t is payload.Payload or game.Payload. It compares names, because both packages import this one.
 func isPayload(t reflect.Type) bool {
-	return t.Kind() == reflect.Slice && t.Name() == "Payload" && t.PkgPath() == payloadPackage
+	if t.Kind() != reflect.Slice || t.Name() != "Payload" {
+		return false
+	}
+
+	folder, isOurs := strings.CutPrefix(t.PkgPath(), module)
+	return isOurs && (folder == "protocol/payload" || folder == "game")
 }
 
 // compileRawPayload compiles a game.Payload: a value that stays encoded.
