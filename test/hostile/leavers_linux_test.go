@@ -57,7 +57,9 @@ func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
 }
 
 func playLeavers(t *testing.T, stops []stop) {
-	const contestants, newcomers = 20, 200
+	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %, which is 3.2 MiB later. The newcomers stay, and take
+	// about 16 KiB each. They must not cover that distance by themselves.
+	const contestants, newcomers = 20, 50
 	v := newVault(t, "unused")
 	cmd := exec.Command(testkit.Gamed(t))
 	cmd.Env = append(os.Environ(), "GOMEMLIMIT=32MiB")
@@ -73,7 +75,7 @@ func playLeavers(t *testing.T, stops []stop) {
 
 	t.Logf("%d guests have come and gone", streamLeavers(t, n, stops))
 	for i := range newcomers {
-		from := &net.TCPAddr{IP: net.IPv4(127, 2, 0, byte(1+i%100))}
+		from := &net.TCPAddr{IP: net.IPv4(127, 2, 0, byte(1+i))}
 		p, err := loginNewGuest(n, from)
 		if err != nil {
 			t.Fatalf("newcomer %d: %v", i, err)
