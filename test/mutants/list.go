@@ -39,6 +39,15 @@ var mutants = []mutant{
 		tests:   "TestSimFault_DelaysOnlyDependents/crash",
 	},
 	{
+		name:    "split-vote-repeats",
+		promise: "served again within a second",
+		file:    "internal/cluster/consensus/machine.go",
+		old:     "(1 + jitter)",
+		new:     "(1 + 0*jitter)",
+		folder:  "internal/cluster/consensus",
+		tests:   "TestElection_SplitVoteDoesNotRepeat",
+	},
+	{
 		name:    "change-is-never-persisted",
 		promise: "the last second of changes that are not durable",
 		file:    "internal/replica/save.go",

@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -62,6 +63,38 @@ func TestDeadLeader_ReplacedImmediately(t *testing.T) {
 	nodes := w.form("", "", "")
 	w.kill(nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.leaderID() == n.member })])
 	w.within(200*time.Millisecond, "new owners", w.serves)
+}
+
+// The leader dies at the end of a change from five voters to three, which one of the other two has not seen. So each counts different
+// voters before itself. With some member IDs they campaign at the same moment, and neither can win without the other's vote.
+func TestElection_SplitVoteDoesNotRepeat(t *testing.T) {
+	for seed := range uint64(12) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := newWorld(t, Config{Store: store.InMemory, Random: rand.NewPCG(seed, 0).Uint64})
+			nodes := w.form("", "", "", "", "")
+			w.within(time.Minute, "five voters", func() bool { return len(nodes[0].table.Voters()) == 5 && w.isSettled() })
+			leader := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.leaderID() == n.member })]
+			followers := slices.DeleteFunc(nodes, func(n *node) bool { return n == leader })
+
+			var behind *node
+			for _, n := range followers {
+				n.dropsMessage = func() bool {
+					log := n.Machine.log
+					hasLastEntry := log.isJointConfig() && log.lastIndex() > log.applied
+					if behind == nil && hasLastEntry && slices.Contains(log.conf.GetVoters(), uint64(n.member)) {
+						behind = n
+					}
+					return behind == n
+				}
+			}
+			w.step(followers[0], Drain{On: true})
+			w.within(time.Second, "the change of voters", func() bool { return behind != nil })
+			behind.dropsMessage = nil
+			w.kill(leader)
+
+			w.within(5*time.Second, "a new leader", func() bool { return behind.leaderID() != 0 && behind.leaderID() != leader.member })
+		})
+	}
 }
 
 func TestRecovery(t *testing.T) {

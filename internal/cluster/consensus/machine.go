@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -404,6 +405,14 @@ const (
 	campaignBackoff = 150 * time.Millisecond
 )
 
+// backoff grows with the attempts, and has up to half as much jitter. Voters that know different configurations can each believe that it
+// is their turn. Without the jitter they would split the votes in every term, because each campaign also resets Raft's random timer.
+func (e *electionState) backoff(member shard.MemberID) time.Duration {
+	base := campaignBackoff * time.Duration(min(e.attempts, 10))
+	jitter := rand.New(rand.NewPCG(uint64(member), e.term)).Float64() / 2 //nolint:gosec // it only has to differ between voters and terms
+	return time.Duration(float64(base) * (1 + jitter))
+}
+
 // campaignIfLeaderless starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players would
 // wait as long. If the leader is alive, the other voters reject the request, and nothing happens (PreVote).
 func (m *Machine) campaignIfLeaderless() {
@@ -428,7 +437,7 @@ func (m *Machine) campaignIfLeaderless() {
 		return
 	}
 
-	wait := campaignBackoff * time.Duration(min(e.attempts, 10))
+	wait := e.backoff(m.member)
 	for _, voter := range slices.Concat(m.log.voterSets()...) {
 		if id := shard.MemberID(voter); id < m.member && m.isMemberReachable(id) {
 			wait += campaignStagger

@@ -28,6 +28,7 @@ type node struct {
 	ended    error
 
 	isInstallerStuck bool
+	dropsMessage     func() bool // nil: it gets all messages
 }
 
 func newWorld(t *testing.T, cfg Config) *world {
@@ -85,6 +86,9 @@ func (w *world) kill(nodes ...*node) {
 func (w *world) step(n *node, ev Event) {
 	w.queue = append(w.queue, func() {
 		if !slices.Contains(w.nodes, n) {
+			return
+		}
+		if _, isMessage := ev.(MessageReceived); isMessage && n.dropsMessage != nil && n.dropsMessage() {
 			return
 		}
 		for _, a := range n.Step(w.now, ev) {
