@@ -270,9 +270,12 @@ func (w *world) hasDisk(slot int, id shard.MemberID) bool {
 func (w *world) mayWipe(n *node) bool {
 	t := w.slots[0].machine.Table()
 	isAtRest := !slices.ContainsFunc(w.slots, func(o *node) bool { return o.dead || o.draining || o.machine.Table().Hash() != t.Hash() })
+	isAtRest = isAtRest && !slices.ContainsFunc(w.slots, (*node).hasProposedTable) // that table may make n the only holder of a partition
 	hasAllDisks := !slices.ContainsFunc(t.Members, func(m shard.Member) bool { return !w.hasDisk(int(m.Node.Name[1]-'1'), m.ID) })
 	return w.cfg.HasDir && isAtRest && hasAllDisks && t.Settled && len(t.Voters()) >= 3 && (w.database != nil || w.isReplaceable(n))
 }
+
+func (n *node) hasProposedTable() bool { return n.isSavingLog || len(n.w.disks[n.slot].raft.terms) > 0 }
 
 // clogTime is how long the fault "clog" lasts.
 const clogTime = 2 * time.Second

@@ -124,22 +124,23 @@ func (w *world) newDisk() *disk {
 
 // node is one incarnation of a node. It implements core.Cluster.
 type node struct {
-	w          *world
-	slot       int
-	id         shard.NodeID
-	machine    *consensus.Machine
-	core       *core.Core
-	stop       func()
-	memory     *budget.Budget // nil: there is no limit
-	busyUntil  time.Duration  // when its core has done the work so far
-	isCutOff   bool           // according to its last table
-	isCordoned bool           // it is drained, but keeps running
-	ends       map[shard.NodeID]*end
-	events     []consensus.Event
-	lease      time.Duration // when the lease expires
-	afterInput []func()      // to run when the clients have acted
-	jobs       []frame       // pending log writes and database queries, in order
-	leaves     time.Duration // when it exits after leaving the cluster; 0 if it has not left
+	w           *world
+	slot        int
+	id          shard.NodeID
+	machine     *consensus.Machine
+	core        *core.Core
+	stop        func()
+	memory      *budget.Budget // nil: there is no limit
+	busyUntil   time.Duration  // when its core has done the work so far
+	isCutOff    bool           // according to its last table
+	isCordoned  bool           // it is drained, but keeps running
+	isSavingLog bool
+	ends        map[shard.NodeID]*end
+	events      []consensus.Event
+	lease       time.Duration // when the lease expires
+	afterInput  []func()      // to run when the clients have acted
+	jobs        []frame       // pending log writes and database queries, in order
+	leaves      time.Duration // when it exits after leaving the cluster; 0 if it has not left
 
 	dead, dark, draining bool          // dark: it died without closing its sockets
 	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
@@ -495,7 +496,9 @@ func (n *node) later(job func()) {
 
 // save writes the log. A crash may come between the write and its confirmation.
 func (n *node) save(log []byte) {
+	n.isSavingLog = true
 	n.later(func() {
+		n.isSavingLog = false
 		d := n.w.disks[n.slot]
 		d.log = log
 		var err error
