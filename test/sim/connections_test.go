@@ -367,6 +367,31 @@ func TestSimAudit_DoesNotWaitForOtherOwners(t *testing.T) {
 	})
 }
 
+// Sockets are not durable, so their repair must not wait for the store.
+func TestSimAudit_RepairsWhileStoreIsDown(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.hasAudit = true
+		w.buildCluster(3, 0, true, "database")
+		w.awaitFullMesh()
+		ann := w.addListener("ann", "den:0", w.slots[0])
+		host := w.addListener("host", "den:0", w.slots[1])
+		w.callAll("join", nil, ann.phone, host.phone)
+		w.run(12*time.Second, nil) // the checks that follow a cluster's first tables are over
+
+		w.do("store-down 1")
+		w.drops = isKind(envelope.Dropped, envelope.Gone)
+		ann.leave(false)
+		w.run(time.Second, nil)
+		w.drops = nil
+		w.run(agreementTime, nil)
+
+		var d den
+		if err := game.Payload(w.callAll("say", nil, host.phone)[0]).Decode(&d); err != nil || d.Online["ann"] || !d.Online["host"] {
+			w.fail("the game has %v as connected, want only the host: %v", d.Online, err)
+		}
+	})
+}
+
 // Members join, leave and are removed without a pause, over slow links. Nothing fails, so no socket may be closed.
 func TestSimAudit_ChurnClosesNoSocket(t *testing.T) {
 	const checks = 4
