@@ -137,6 +137,28 @@ func TestRecovery_SurvivorKeepsItsState(t *testing.T) {
 	}
 }
 
+// The recovered cluster removes a survivor that has got its first Raft message, but not its table.
+func TestRecovery_RemovedSurvivorStopsWaiting(t *testing.T) {
+	w := newWorld(t, Config{Store: store.InMemory})
+	nodes := w.form("", "", "", "", "")
+	w.within(10*time.Second, "the table to settle", w.isSettled)
+	w.kill(nodes[2:]...)
+	w.run(2*wrongClusterGrace, func() bool { return false })
+
+	founder, survivor := nodes[0], nodes[1]
+	member := survivor.member
+	survivor.dropsMessage = func() bool { return survivor.joining != nil }
+	w.step(founder, Recover{})
+	w.within(time.Second, "the first message", func() bool { return survivor.joining != nil })
+	survivor.dropsMessage = func() bool { return founder.table.Member(member) != nil }
+	w.within(time.Minute, "the survivor's removal", func() bool {
+		w.step(founder, Forget{Name: "n2"})
+		return founder.table.Member(member) == nil
+	})
+
+	w.within(3*wrongClusterGrace, "the survivor to join as a new member", w.serves)
+}
+
 // One node is down while the others continue. After a full restart, it must not serve with its stale table.
 func TestStaleNode_WaitsForMajority(t *testing.T) {
 	w := newWorld(t, withFiles)

@@ -33,6 +33,7 @@ type joinState struct {
 	hasYielded        bool            // it has left its cluster for another one, so it never bootstraps one alone
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
 	successorSeenAt   time.Duration   // since when it sees a working cluster that was recovered from its own; 0: it does not
+	adoptedAt         time.Duration   // when that cluster last sent it a Raft message
 	recoverUntil      time.Duration   // when the operator's recovery request expires
 
 	strangers           []stranger    // nodes of other clusters that gossip has rejected
@@ -47,6 +48,10 @@ func (m *Machine) reconcileClusterMembership() {
 	if m.log == nil {
 		m.joinOrFoundCluster()
 		return
+	}
+
+	if m.now-m.join.adoptedAt > wrongClusterGrace { // the recovered cluster has removed this node before its table arrived
+		m.joining = nil
 	}
 
 	m.stopIfDataDirCloned()

@@ -285,6 +285,10 @@ func (m *Machine) handleRaftMessage(p *peer, message *Message) {
 		return
 	}
 
+	if log == m.joining {
+		m.join.adoptedAt = m.now
+	}
+
 	switch err := log.stepMessage(p.report.Member, message.Raft); {
 	case errors.Is(err, ErrRolledBack):
 		m.stopNode(err)
