@@ -177,6 +177,9 @@ func (w *world) unsettled() string {
 		if !isMember || n.core.IsDegraded() || n.draining {
 			return n.id.Name + " has a different table, is degraded or is draining: " + n.machine.Status().WhyNotServing
 		}
+		if t.MemberOf(n.id).Draining && !n.isCordoned {
+			return n.id.Name + " is no longer cordoned, and the table does not show that yet"
+		}
 	}
 
 	for _, c := range w.clients {
