@@ -13,6 +13,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/wire"
 	"gamed/protocol"
@@ -49,6 +50,9 @@ type client struct {
 	loginAt  time.Duration // when it began its session
 	pushedAt time.Duration // when it last got a push of the lobby's stream
 	missed   missedPushes
+
+	startTerm  uint64 // of its player's partition, at the last WELCOME
+	wasSetBack bool   // that partition has started from the store between two WELCOMEs, and the "state" for that is due
 
 	awaitsState  bool // WELCOME has reported the lobby as missed, so offset is void
 	connects     int
@@ -284,6 +288,7 @@ func (c *client) read() {
 		c.atCutOff = nil
 		c.seesDegraded = f.Degraded
 		c.session = f.Session
+		c.noteStartTerm()
 	}
 
 	for len(b) > 0 {
@@ -304,6 +309,16 @@ func (c *client) read() {
 		}
 		b = b[n:]
 	}
+}
+
+// noteStartTerm looks at all nodes' tables, because the gateway's may be old. A start from files can end long after its fork.
+func (c *client) noteStartTerm() {
+	latest := c.startTerm
+	for _, n := range c.w.slots {
+		latest = max(latest, n.machine.Table().Assignments[shard.PartitionOf(envelope.PlayerPrefix+c.name)].StartTerm)
+	}
+	c.wasSetBack = c.awaitsState && (c.wasSetBack || c.startTerm != 0 && latest != c.startTerm)
+	c.startTerm = latest
 }
 
 func (c *client) answered(r wire.Reply) {
@@ -413,10 +428,12 @@ func (c *client) checkState(after uint64, isAcrossFork bool) {
 	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
 	// The room cannot tell whether the offset of the next resume is one that the fork undid. If it assumes so, it remembers that offset.
 	seemsUndone := c.missed.isAcrossFork || c.missed.isDueToFork && after == c.missed.after
-	if !isBeyondHistory && !isAcrossFork && !seemsUndone {
+	isDueToFork := isAcrossFork || seemsUndone
+	if !isBeyondHistory && !isDueToFork && !c.wasSetBack {
 		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)
 	}
-	c.missed = missedPushes{at: c.w.now(), after: after, isAcrossFork: isAcrossFork, isDueToFork: isAcrossFork || seemsUndone}
+	c.missed = missedPushes{at: c.w.now(), after: after, isAcrossFork: isAcrossFork, isDueToFork: isDueToFork}
+	c.wasSetBack = false
 }
 
 func (c *client) checkOrder(word string) {
