@@ -145,12 +145,16 @@ bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 m
 	$(BUILD) -o bin/faulty ./test/bench/faulty
 	test/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
 
-# The costs of a show, and RUNS (3) duels of each kind with C. It fails when a limit is missed. RUNS=0 checks only the counts, in 4 minutes.
-bench-check: build
+# Compares the costs of this build with its predecessor's, RUNS (3) times for ten minutes. ONLY='show echo16' selects measurements.
+bench-check: build bin/gamed-predecessor
 	$(MAKE) -s -C test/bench
 	go test -tags integration ./internal/player -run '^$$' -bench TypedCall -benchtime 1x
-	$(if $(filter 0,$(RUNS)),,GAMED_TIER=full $(MAKE) loadtest)
-	test/bench/performance.py --gamed bin/gamed --check $(RUNS)
+	$(if $(ONLY),,GAMED_TIER=full $(MAKE) loadtest)
+	test/bench/compare.py $(ONLY) --gamed bin/gamed --predecessor bin/gamed-predecessor --runs $(RUNS)
+
+bin/gamed-predecessor: test/upgrades/predecessor
+	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $$(cat $<) | tar -x -C "$$source" && \
+		$(MAKE) -C "$$source" build VERSION=predecessor && mkdir -p bin && cp "$$source/bin/gamed" $@
 
 .PHONY: pgo
 # Records the profile with which build optimizes; half a minute on an idle machine.

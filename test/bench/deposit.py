@@ -142,6 +142,11 @@ class Clients:
         for s in self.sockets:
             self.poller.register(s, select.EPOLLIN)
 
+    def warm_up(self):
+        while sum(self.balances) < WARM_CALLS:
+            self.turn()
+        return self
+
     def turn(self):
         """Deposits as fast as the server answers, and returns its CPU time for each call."""
         pids, unread = self.server.pids(), {}
@@ -173,8 +178,7 @@ def deposit(gamed):
         if Postgres.FOLDER:
             peers['postgres'] = Clients(Postgres(fleet))
         for clients in ours, *peers.values():
-            while sum(clients.balances) < WARM_CALLS:
-                clients.turn()
+            clients.warm_up()
         rounds = [(ours.turn(), {name: clients.turn() for name, clients in peers.items()}) for _ in range(ROUNDS)]
         return {name: statistics.median(cpu / theirs[name] for cpu, theirs in rounds) for name in peers}
 

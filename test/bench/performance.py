@@ -4,10 +4,8 @@
   performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       13 minutes; writes performance.md, its chart, and dispatch.md
   performance.py ... --full                                              25 minutes; more runs
   performance.py ... --only job,duels,arena,dispatch,connections,nodes,profile,crowd     prints these parts
-  performance.py --gamed bin/gamed --check 3         the figures of the job, then three runs of each duel; nothing is written
-  performance.py --gamed bin/gamed --check 0         only the counts, which hold on a busy machine too: 4 minutes
 
-Exit: 0 fine, 1 a figure is over its limit, 2 usage, 3 no valid figure.
+Exit: 0 fine, 2 usage, 3 no valid figure.
 """
 import argparse
 import html
@@ -29,42 +27,40 @@ import kit
 import show
 
 KB = 1024
-# The main job: measurement, name of its figure, description, unit, limit. A ratio has the unit '×'. All others are counts.
-# Each limit here and below is the figure in performance.md, plus a margin for the noise between runs.
-# Messages between nodes have no limit: they share writes, so their number says little about the cost.
+# The main job: measurement, name of its figure, description, unit.
 JOB = [
-    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.5),
-    (show.floor, 'login', 'login, join and nickname ÷ the same', '×', 3.8),
-    (show.counts, 'system_calls', 'system calls for a question', '', 35),
-    (show.counts, 'question_messages', 'messages between nodes for a question', '', None),
-    (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', None),
-    (show.counts, 'login_messages', 'the same for login, join and nickname', '', None),
-    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×', 1.3),
-    (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB', 1.4),
-    (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×', 1.4),
-    (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB', 2),
-    (show.floor, 'finale', 'the finale with its export ÷ a question', '×', .55),
-    (show.counts, 'finale_messages', 'messages between nodes for the finale', '', None),
-    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB', 10),
-    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.65),
-    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4.6),
-    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .65),
-    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5.5),
-    (show.counts, 'question_heap', 'more for each question', 'KB', .5),
-    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB', 7.2),
+    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×'),
+    (show.floor, 'login', 'login, join and nickname ÷ the same', '×'),
+    (show.counts, 'system_calls', 'system calls for a question', ''),
+    (show.counts, 'question_messages', 'messages between nodes for a question', ''),
+    (show.watchers, 'watcher_messages', 'the same for a player who only watches', ''),
+    (show.counts, 'login_messages', 'the same for login, join and nickname', ''),
+    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×'),
+    (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB'),
+    (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×'),
+    (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB'),
+    (show.floor, 'finale', 'the finale with its export ÷ a question', '×'),
+    (show.counts, 'finale_messages', 'messages between nodes for the finale', ''),
+    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB'),
+    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×'),
+    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×'),
+    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×'),
+    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB'),
+    (show.counts, 'question_heap', 'more for each question', 'KB'),
+    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB'),
 ]
 
-# What is measured: mode, description, Erlang servers to compare with, limit of the ratio.
+# What is measured: mode, description, Erlang servers to compare with.
 MODES = [
-    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.65),
-    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 2.0),
-    ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed'], 1.8),
-    ('routed16', 'the same, 16 outstanding', ['erl_routed'], 2.2),
-    ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan'], 1.25),
-    ('fanws', 'to 5,000 on WebSocket', [], 1.3),
-    ('fan9000', 'to 9,000', ['erl_fan'], 1.25),
+    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom']),
+    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom']),
+    ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed']),
+    ('routed16', 'the same, 16 outstanding', ['erl_routed']),
+    ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan']),
+    ('fanws', 'to 5,000 on WebSocket', []),
+    ('fan9000', 'to 9,000', ['erl_fan']),
 ]
-IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 3.8 * KB)
+IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'])
 DISPATCH = ['single', 'sharded', 'per-player']
 BOTH = ','.join(map(str, sorted({kit.SERVER_CPU, kit.LG_CPU})))
 OPEN_RATE = 5000  # calls per second when they are sent at a fixed rate
@@ -100,7 +96,7 @@ def measure_job(gamed, rows, runs):
     """Yields (row, its figures in its unit). A measurement that fails, or lacks a tool, gives no figure."""
     results = {}
     for row in rows:
-        measurement, name, _, unit, _ = row
+        measurement, name, _, unit = row
         if measurement not in results:
             results[measurement] = []
             for _ in range(runs):
@@ -113,45 +109,10 @@ def measure_job(gamed, rows, runs):
         yield row, [r[name] / (KB if unit == 'KB' else 1) for r in results[measurement] if r.get(name) is not None]
 
 
-# ---- --check ----
-def check(a):
-    """Every run must hold every limit: a duel by the median of its rounds."""
-    args, idle_args = (SimpleNamespace(gamed=a.gamed, config=kit.HERE + '/gamed.json', server='gamed', rounds=5, seconds=2.5) for _ in range(2))
-    figures, invalid = {}, 0
-    guarded = [row for row in JOB if row[4] and (a.check or row[3] != '×')]
-    for (_, name, _, _, must), each in measure_job(a.gamed, guarded, 1):
-        figures[name] = (must, each)
-        invalid += not each
-    for run in range(a.check):
-        for mode, words, _, must in [*MODES, ('idle', *IDLE)]:
-            try:
-                kit.guard(120)
-                if mode == 'idle':
-                    v = statistics.median(idle.measure(idle.PLAYERS, idle_args)['bytes'] for _ in range(idle.ROUNDS))
-                else:
-                    v = statistics.median(x['cpu_pm'] / c['cpu_pm'] for c, x in duel.measure(mode, args))
-            except kit.Failed as e:
-                invalid += 1
-                say('run %d of %d  %-8s FAILED: %s' % (run + 1, a.check, mode, e))
-                continue
-            figures.setdefault(mode, (must, []))[1].append(v)
-            say('run %d of %d  %-8s %s, limit %s: %s' % (run + 1, a.check, mode, figure(v), figure(must), 'ok' if v <= must else 'MISSED'))
-    missed = 0
-    for mode, (must, each) in figures.items():
-        over = sum(v > must for v in each)
-        missed += over
-        print('%-17s %s, limit %s%s' % (mode, '  '.join(map(figure, each)) or 'NO FIGURE', figure(must), '  MISSED %d of %d' % (over, len(each)) if over else ''))
-    return 1 if missed else 3 if invalid else 0
-
-
-def figure(v):
-    return '%d' % v if v > 100 else '%.2f' % v
-
-
 # ---- the parts; each gives Markdown ----
 def job(a):
     out = ['| | gamed |', '|---|---|']
-    for (_, _, words, unit, _), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
+    for (_, _, words, unit), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
         unit = ' KB' if unit == 'KB' else ''
         got = '**%.3g%s**' % (statistics.median(each), unit) if each else 'no valid figure'
         out.append('| %s | %s |' % (words, got))
@@ -192,7 +153,7 @@ def duels(a):
 
     out = ['| | gamed | lowest–highest round | Erlang | CPU-s per million messages: gamed, C |', '|---|---|---|---|---|']
     bars = []
-    for mode, words, servers, _ in MODES:
+    for mode, words, servers in MODES:
         g = one(mode, 'gamed')
         if g:
             bars.append((words, g['ratio']))
@@ -200,7 +161,7 @@ def duels(a):
         mine = ('**%.2f**' % g['ratio'], '%.2f–%.2f' % (g['low'], g['high'])) if g else ('no valid figure', '')
         cpu = '%.2f, %.2f' % (g['x'], g['c']) if g else ''
         out.append('| %s (`%s`) | %s | %s | %s | %s |' % (words, mode, *mine, e, cpu))
-    words, servers, _ = IDLE
+    words, servers = IDLE
     kb = lambda v: '%.1f KB' % (v / 1024)
     g = memory('gamed')
     e = erlang(servers if a.full else servers[:1], memory, kb)
@@ -418,13 +379,10 @@ def main():
     what = ap.add_mutually_exclusive_group(required=True)
     what.add_argument('--docs', metavar='FOLDER')
     what.add_argument('--only', metavar='PART,…')
-    what.add_argument('--check', type=int, metavar='RUNS', help='only compare with the limits')
     a = ap.parse_args()
     if not a.faulty and (a.docs or 'dispatch' in (a.only or '')):
         ap.error('--faulty is needed')
     kit.own_session()
-    if a.check is not None:
-        return check(a)
     a.rounds, a.seconds, a.other = (5, 2.5, []) if a.full else (3, 1.5, [])
     a.erlang = bool(shutil.which('erl')) and os.path.exists(kit.BIN + '/pk.beam')
     if not a.erlang:
