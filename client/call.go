@@ -44,6 +44,7 @@ type Pending struct {
 	ref              uint64 // 0: never sent
 	unknownSends     int    // the sends that the server may have executed
 	offsetAtSend     uint64 // the topic's last seen offset when the call was sent
+	gap              *Gap   // of a join: the topic's last gap while the reply was outstanding, see handleGap
 	isSent           bool   // sent on the current connection, and awaiting its reply
 	isDone           bool   // the caller has a result. If the call is still queued, the server's reply is outstanding
 	isInBatch        bool   // a cast that a newer one does not replace, see beginCastBatch

@@ -50,7 +50,8 @@ type Client struct {
 	token         string     // the token in the last HELLO
 	calls         []*Pending // calls without a final reply and casts that wait, in the app's order
 	rooms         map[string]*room
-	endedRooms    []*room // the oldest first, see maxEndedRooms
+	endedRooms    []*room  // the oldest first, see maxEndedRooms
+	leftTopics    []string // the same for the rooms that the app has left, see handleGap
 	limiter       rateLimiter
 	sendTimer     *time.Timer // calls sendQueuedCalls at sendTimerAt
 	sendTimerAt   time.Time   // zero: the timer is not set

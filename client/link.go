@@ -257,8 +257,7 @@ func (c *Client) handlePush(f *wire.Push) {
 	if isDuplicate && !c.seen.takeOvertaken(topic, f.Offset) {
 		c.stats.Duplicates++
 	} else if missing > 0 {
-		c.stats.Gaps++
-		c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnGap, Gap{Topic: topic, From: missing, To: f.Offset - 1}))
+		c.handleGap(Gap{Topic: topic, From: missing, To: f.Offset - 1})
 	}
 	c.mu.Unlock()
 

@@ -34,7 +34,7 @@ type Options struct {
 	OnSync       func(Sync)      // the synchronized state of a room has changed; OnPush also gets the raw push "sync"
 	OnConnect    func(Connected) // after each WELCOME, before the pushes of that connection
 	OnDisconnect func(error)     // after the connection ended; the client reconnects, unless the error is a final *GoawayError
-	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push of the topic
+	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push, or when a pending join ends
 	OnTopicLost  func(TopicLost) // the membership in a topic has ended, and the client does not rejoin
 	OnError      func(error)     // a connection attempt, token renewal or resynchronization failed, or a callback panicked (ErrPanic)
 

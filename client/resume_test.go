@@ -400,3 +400,90 @@ func TestClose_FromCallbackStopsCallbacks(t *testing.T) {
 		}
 	})
 }
+
+// A room's pushes take another path than replies, so one can come after the reply to leave. If the reply to the next join is then lost with
+// its connection, the resume replays the new membership's pushes ahead of that reply.
+func TestResume_ReportsNoGapBetweenMemberships(t *testing.T) {
+	for name, tc := range map[string]struct {
+		firstReplayed uint64
+		want          []Gap
+	}{
+		"nothing is missing": {firstReplayed: 104},
+		"a push is missing":  {firstReplayed: 105, want: []Gap{{Topic: "chat:a", From: 104, To: 104}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tier.InFakeTime(t, func(t *testing.T) {
+				s, dialer := servePipe(t)
+				var gaps []Gap
+				pushes := make(chan Push, 4)
+				got := dial(t, Options{Dialer: dialer, OnGap: func(g Gap) { gaps = append(gaps, g) },
+					OnPush: func(p Push) { pushes <- p }}, s.addr)
+				p := s.accept()
+				p.welcome("s1", false)
+				c := <-got
+				defer c.Abort()
+
+				for _, event := range []string{"join", "leave"} {
+					call := c.Start(t.Context(), "chat:a", event, nil)
+					p.ok(p.call().Ref, part.NewMap().Int("offset", 5).Payload())
+					<-call.done
+				}
+				p.push("chat:a", 6)
+				c.Start(t.Context(), "chat:a", "join", nil)
+				p.call()
+				p.conn.Close()
+
+				p = s.accept()
+				p.welcome("s1", true, wire.Missed{Topic: ""}, wire.Missed{Topic: "chat:a"})
+				p.push("chat:a", tc.firstReplayed)
+				p.ok(p.call().Ref, part.NewMap().Int("offset", 103).Payload())
+				p.push("chat:a", tc.firstReplayed+1)
+				for range 3 {
+					<-pushes
+				}
+				if !slices.Equal(gaps, tc.want) {
+					t.Errorf("gaps = %v, want %v", gaps, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// A slow relay can deliver the pushes of two short memberships after the reply to the second leave.
+func TestLeave_ReportsNoGapAmongLatePushes(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		pushes := make(chan Push, 4)
+		got := dial(t, Options{Dialer: dialer, OnPush: func(p Push) { pushes <- p }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
+
+		reply := func(event string, offset int64) {
+			call := c.Start(t.Context(), "chat:a", event, nil)
+			p.ok(p.call().Ref, part.NewMap().Int("offset", offset).Payload())
+			<-call.done
+		}
+		gapsAfter := func(offsets ...uint64) uint64 {
+			for _, offset := range offsets {
+				p.push("chat:a", offset)
+				<-pushes
+			}
+			return c.Stats().Gaps
+		}
+
+		for _, offset := range []int64{5, 103} {
+			reply("join", offset)
+			reply("leave", 0)
+		}
+		if n := gapsAfter(6, 104); n != 0 {
+			t.Fatalf("Stats.Gaps = %d after the leave, want 0", n)
+		}
+
+		reply("join", 110)
+		if n := gapsAfter(112); n != 1 {
+			t.Errorf("Stats.Gaps = %d after a member has missed a push, want 1", n)
+		}
+	})
+}

@@ -38,6 +38,7 @@ func (c *Client) recordJoinOrLeaveIntent(call *Pending, hasPayload bool) {
 	}
 	if isJoin && c.rooms[call.topic] == nil {
 		c.endedRooms = slices.DeleteFunc(c.endedRooms, func(r *room) bool { return r.topic == call.topic })
+		c.leftTopics = slices.DeleteFunc(c.leftTopics, func(topic string) bool { return topic == call.topic })
 		c.rooms[call.topic] = &room{topic: call.topic, viewReady: make(chan struct{})}
 	}
 
@@ -73,15 +74,52 @@ func (c *Client) applyJoinOrLeaveResult(call *Pending, answer []byte, err error)
 	}
 
 	if r.isMember {
+		c.settleGap(call, answer)
 		return
 	}
 
 	delete(c.seen, call.topic)
 	if !c.hasPendingJoinOrLeave(r) {
 		delete(c.rooms, call.topic)
+		c.leftTopics = append(c.leftTopics, call.topic)
+		if len(c.leftTopics) > maxEndedRooms {
+			c.leftTopics = slices.Delete(c.leftTopics, 0, 1)
+		}
 		if call.origin == byRejoin && c.ctx.Err() == nil {
 			c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnTopicLost, TopicLost{Topic: call.topic, Err: err}))
 		}
+	}
+}
+
+// handleGap reports a gap, unless it may lie between two memberships. Pushes can come after the reply to leave, and a resume replays pushes
+// ahead of the reply to a retried join. While a join is pending, its reply decides.
+func (c *Client) handleGap(gap Gap) {
+	if slices.Contains(c.leftTopics, gap.Topic) {
+		return
+	}
+	for _, call := range c.calls {
+		if call.ref != 0 && call.event == "join" && call.topic == gap.Topic {
+			call.gap = &gap
+			return
+		}
+	}
+
+	c.stats.Gaps++
+	c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnGap, gap))
+}
+
+// settleGap reports the part of a join's gap that the reply's state does not include.
+func (c *Client) settleGap(join *Pending, answer []byte) {
+	if join.gap == nil {
+		return
+	}
+
+	gap := *join.gap
+	if offset, ok := parseJoinOffset(answer); ok {
+		gap.From = max(gap.From, offset+1)
+	}
+	if gap.From <= gap.To {
+		c.handleGap(gap)
 	}
 }
 
