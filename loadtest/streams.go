@@ -19,7 +19,7 @@ type streamWatcher struct {
 	unreplayed int64 // topics whose pushes a resume could not replay. The client reports no gap for those
 
 	// A join of a topic that the client has joined before resets its offsets, while pushes of the earlier membership are still on their way.
-	// The client then reports gaps and duplicates that are not the server's fault.
+	// The client then counts duplicates that are not the server's fault.
 	joins                  map[string]int // by topic
 	hasRejoined            bool
 	duplicatesBeforeRejoin uint64
@@ -82,7 +82,7 @@ func (w *streamWatcher) recordTopicLost(lost client.TopicLost) {
 	}
 }
 
-// report adds the pushes that a player's client c has missed, or has got twice or out of order. It returns how many more there were that a
+// report adds the pushes that a player's client c has missed, or has got twice or out of order. It returns how many more duplicates a
 // repeated join can explain, and how often a resume could not replay a topic.
 func (w *streamWatcher) report(c *client.Client, player string, found *check.Findings) (doubtful, unreplayed int64) {
 	duplicates := c.Stats().Duplicates
@@ -100,12 +100,7 @@ func (w *streamWatcher) report(c *client.Client, player string, found *check.Fin
 
 	for topic, gaps := range w.gaps {
 		for _, gap := range gaps {
-			missing := int64(gap.To - gap.From + 1)
-			if w.joins[topic] > 1 {
-				doubtful += missing
-				continue
-			}
-			found.Merge(check.Violation{Kind: check.StreamGap, Count: missing,
+			found.Merge(check.Violation{Kind: check.StreamGap, Count: int64(gap.To - gap.From + 1),
 				Examples: []string{fmt.Sprintf("%s, topic %q: offsets %d to %d are missing, or came too late", player, topic, gap.From, gap.To)}})
 		}
 	}

@@ -201,6 +201,8 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 		"doubles pushes": {loadRun{"bingo", 1, `FAILED: \d+ results duplicated`}, pushFrame, doubleAll},
 		"a repeated join explains duplicates": {loadRun{"bingo --bug rejoin --max-errors 100%", 0,
 			`PASSED for what was checked. Not checked: the order of pushes in \d+ cases`}, pushFrame, doubleAfterFifth},
+		"a repeated join explains no gap": {loadRun{"bingo --bug join-twice", 1, `FAILED: \d results? lost`},
+			pushFrame, dropThird},
 		"reorders pushes": {loadRun{"bingo", 1, `FAILED: \d results? lost, \d results? duplicated`}, pushFrame, swapThirdAndFourth},
 		"drops a reply":   {loadRun{"late --timeout 3s", 1, "FAILED: .* of the calls failed"}, replyFrame, dropThird},
 		"a failed call is slow": {loadRun{"late --timeout 3s --max-errors 100% --max-p99 2s", 1, tooSlow},

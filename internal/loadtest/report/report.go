@@ -90,7 +90,7 @@ type Report struct {
 	Wronged    int64 `json:"wronged"`                      // players of a show who lost a life, points or a prize that they had earned
 	Unchecked  int64 `json:"unchecked"`                    // violations that leave a result unknown, such as an account that could not be read
 	Unfinished int64 `json:"unfinished_players,omitempty"` // players who did not reach their final checks
-	// DoubtfulPushes were missing or duplicated where no promise applies: after a repeated join, a network partition or a power cut.
+	// DoubtfulPushes were duplicated after a repeated join, or missing or duplicated after a network partition or a power cut.
 	DoubtfulPushes int64             `json:"doubtful_pushes,omitempty"`
 	Unreplayed     int64             `json:"unreplayed_streams,omitempty"` // how often a resume could not replay a topic's pushes
 	Violations     []check.Violation `json:"violations"`

@@ -86,6 +86,10 @@ func playBingo(ctx context.Context, p *loadtest.Player) error {
 		return err
 	}
 
+	if bug == "join-twice" {
+		p.Join(ctx, topic)
+	}
+
 	var draws atomic.Int64
 	over := make(chan struct{})
 	go func() {
