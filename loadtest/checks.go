@@ -53,7 +53,7 @@ func (p *Player) Fail(name, format string, args ...any) {
 
 // Verify checks the cluster's state: it makes a read-only call, and compares the reply with want. want is encoded like a payload. Extra
 // keys in the reply are ignored. Verify retries for 10 s, and returns an error if the check has failed. Its calls count for
-// --max-p99 only during the stages.
+// --max-p99, except in the final checks.
 //
 // The run also fails if the result is unknown: the call has failed, or the reply differs after a call of the player, or to this room, has
 // timed out, which the server may have executed. The report does not count that as wrong.

@@ -253,10 +253,10 @@ func (p *Player) startCall(
 		switch {
 		case when == inStages:
 			p.meter.Done(began, sample.Code, nodeOf(c))
-		case ctx.Value(verifyKey{}) != nil: // all players verify at the same moment, which no real crowd does
 		case when == inSetup:
 			p.meter.RecordWait(began) // it may have lasted until a fault
-			fallthrough
+			p.run.crowd.Meter.RecordCallOutsideStages(sample.Took)
+		case ctx.Value(verifyKey{}) != nil: // all players verify at the same moment, which no real crowd does
 		default:
 			p.run.crowd.Meter.RecordCallOutsideStages(sample.Took)
 		}

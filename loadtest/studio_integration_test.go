@@ -242,7 +242,8 @@ func TestLoadTool_CannotPassByAccident(t *testing.T) {
 		saved, err := os.ReadFile(checks)
 		testkit.Must(t, err)
 		testkit.Must(t, os.WriteFile(checks, regexp.MustCompile(`("number"|"marks"):\d+`).ReplaceAll(saved, []byte("$1:0")), 0o600))
-		loadRun{"verify " + checks, 0, exact}.check(t, studio, own...)
+		loadRun{"verify --max-p99 1m " + checks, 0, exact}.check(t, studio, own...)
+		loadRun{"verify --max-p99 1ns " + checks, 1, tooSlow}.check(t, studio, own...)
 
 		loadRun{"bingo --host-role viewer", 1, `FAILED: .*\d+ calls rejected`}.check(t, studio, own...)
 		loadRun{"bingo --host-role Host", 1, "FAILED: 2 players could not log in"}.check(t, studio, own...)

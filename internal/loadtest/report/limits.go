@@ -77,7 +77,11 @@ func (r *Report) checkLatency(limit time.Duration) {
 	if limit == 0 {
 		return
 	}
-	if r.Answer.Count == 0 {
+	samples := r.Answer.Count
+	if r.Scenario == "verify" { // it has no stages
+		samples = r.AllCalls.Count
+	}
+	if samples == 0 {
 		r.addExceeded("--max-p99 has no samples, because no call was made during the stages")
 		return
 	}
