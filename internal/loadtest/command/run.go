@@ -18,9 +18,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/report"
 )
 
 // The exit codes.
@@ -79,7 +81,10 @@ func (p Program) Run(ctx context.Context, args []string, stop <-chan struct{}, s
 	root.AddCommand(newCompareCommand(stdout), p.newAgentCommand(stop, stdout, stderr), p.newGeneratorCommand(stderr))
 
 	checkCommandNames(root)
-	err := root.ExecuteContext(ctx)
+	err := replaceEarlierPage(args)
+	if err == nil {
+		err = root.ExecuteContext(ctx)
+	}
 	switch {
 	case err == nil:
 		return ExitOK
@@ -94,6 +99,26 @@ func (p Program) Run(ctx context.Context, args []string, stop <-chan struct{}, s
 		return ExitConnect
 	}
 	return ExitUsage
+}
+
+// replaceEarlierPage overwrites the report that --html names. After a usage error or a kill, a CI job would otherwise publish an earlier
+// run's PASSED. It reads the flag by itself, because the command's parser stops at the first mistake.
+func replaceEarlierPage(args []string) error {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	file := flags.String("html", "", "")
+	isHelp := flags.BoolP("help", "h", false, "")
+	flags.SetOutput(io.Discard)
+	_ = flags.Parse(args) // the command reports mistakes
+	if *isHelp || !report.IsPageFile(*file) {
+		return nil
+	}
+
+	r := &report.Report{Version: report.Version, Error: "the run has not finished: see the command's output"}
+	if err := r.WritePageFile(*file); err != nil {
+		return fmt.Errorf("--html: %w", err)
+	}
+	return nil
 }
 
 // checkCommandNames panics if two commands have the same name. Otherwise a scenario called verify would silently hide that command.

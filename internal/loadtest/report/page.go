@@ -36,3 +36,12 @@ func (r *Report) WritePageFile(name string) error {
 	}
 	return os.WriteFile(name, b.Bytes(), 0o666)
 }
+
+// IsPageFile reports whether [Report.WritePageFile] has written a file.
+func IsPageFile(name string) bool {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() { // reading a pipe would block
+		return false
+	}
+	text, err := os.ReadFile(name)
+	return err == nil && bytes.Contains(text, []byte("<title>Load test "))
+}
