@@ -119,6 +119,25 @@ func (s *chatScenario) finish(ctx context.Context, t *talker) {
 	s.talking.Wait()
 	wait.Within(ctx, hearingTimeout, t.hasHeardAllLastMessages) // the checker reports what is missing
 	t.logoutAndRecordStats()
+	t.observeDeliveries()
+}
+
+// observeDeliveries measures how long each message took from its speaker to this player. Pushes can stall while all replies are fast.
+func (t *talker) observeDeliveries() {
+	said := map[string][]check.Saying{}
+	for _, other := range t.roomMembers {
+		other.mu.Lock()
+		said[other.rec.Name] = other.rec.Said
+		other.mu.Unlock()
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, heard := range t.rec.Heard {
+		if messages := said[heard.From]; heard.N >= 1 && heard.N <= len(messages) {
+			t.Observe("delivery", heard.At.Sub(messages[heard.N-1].Sent))
+		}
+	}
 }
 
 // summarizeWords adds the summary to the report, and returns the record for the checker.

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/base/wait"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/report"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
@@ -199,6 +200,9 @@ func TestAccounts_ExactAfterNodeKills(t *testing.T) {
 			testkit.Exact(t, r, err)
 			if r.Words.Said == 0 || r.Words.Heard < 3*r.Words.Said {
 				t.Errorf("chat messages = %+v, want some sent, and at least 3 times as many received", *r.Words)
+			}
+			if !slices.ContainsFunc(r.Events, func(e report.Event) bool { return e.Name == "delivery" && e.Count >= 3*r.Words.Said }) {
+				t.Errorf("events = %+v, want the delivery time of each received message", r.Events)
 			}
 		})
 
