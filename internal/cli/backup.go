@@ -130,7 +130,7 @@ func isDirectory(path string) bool {
 	return path != standardStream && err == nil && info.IsDir()
 }
 
-// damagedSuffix marks a scheduled backup that is missing damaged records, so that it does not count as complete after a restart.
+// damagedSuffix marks a backup in a directory that is missing damaged records, so that it never counts as complete.
 const damagedSuffix = ".damaged"
 
 // listDatedBackups returns the paths of the backups that saveBackupInDirectory has written, the oldest first.
@@ -150,13 +150,29 @@ func datedBackupPath(dir string, began time.Time) string {
 	return filepath.Join(dir, began.UTC().Format(datedBackupName))
 }
 
-// saveBackupInDirectory deletes old backups only after a complete new one.
+// saveBackupInDirectory deletes complete backups only after a complete new one.
 func (a backupClient) saveBackupInDirectory(ctx context.Context, dir string, keep int) error {
-	path := datedBackupPath(dir, time.Now())
-	if err := a.saveBackup(ctx, path); err != nil {
+	path, err := a.saveDatedBackup(ctx, dir, time.Now())
+	if path == "" {
 		return err
 	}
-	return a.rotateBackups(path, keep)
+	return errors.Join(err, a.rotateBackups(path, keep))
+}
+
+// saveDatedBackup returns the path of the new backup, or "" if there is none. A damaged backup has both a path and an error.
+func (a backupClient) saveDatedBackup(ctx context.Context, dir string, began time.Time) (path string, err error) {
+	path = datedBackupPath(dir, began)
+	switch err = a.saveBackup(ctx, path); {
+	case err == nil:
+		return path, nil
+	case !errors.Is(err, errDamagedRecords):
+		return "", err
+	}
+
+	if notRenamed := os.Rename(path, path+damagedSuffix); notRenamed != nil {
+		return "", errors.Join(err, notRenamed)
+	}
+	return path + damagedSuffix, err
 }
 
 // saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.

@@ -53,6 +53,14 @@ func warnIfShrunk(out io.Writer, history []storedBackup) {
 	}
 }
 
+// warnIfDamagedIsNewer names the last damaged backup beside a complete one. After weeks of damage the complete one is weeks old.
+func warnIfDamagedIsNewer(out io.Writer, complete string) {
+	damaged, _ := listDatedFiles(filepath.Dir(complete), datedBackupName+damagedSuffix) // the caller has just read the directory
+	if n := len(damaged); n > 0 && damaged[n-1] > complete {
+		fmt.Fprintf(out, "warning: %s is newer, but is missing damaged records. To restore it instead, name that file\n", damaged[n-1])
+	}
+}
+
 // rotateBackups deletes the backups beside the new one at path that have keep successors of at least half their size. So at most keep
 // files stay for each halving of the size. If keep is 0, it deletes none.
 func (a backupClient) rotateBackups(path string, keep int) error {

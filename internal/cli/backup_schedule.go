@@ -107,21 +107,15 @@ func (s *BackupSchedule) takeBackup(ctx context.Context, began time.Time) error 
 		return err
 	}
 
-	path := datedBackupPath(s.dir, began)
-	err := s.client.saveBackup(ctx, path)
-	giveToDirectoryOwner(path)
-	switch {
-	case err == nil:
-		s.lastSuccess.Store(began.Unix())
-	case errors.Is(err, errDamagedRecords):
-		if notRenamed := os.Rename(path, path+damagedSuffix); notRenamed != nil {
-			return errors.Join(err, notRenamed)
-		}
-		path += damagedSuffix
-	default:
+	path, err := s.client.saveDatedBackup(ctx, s.dir, began)
+	if path == "" {
 		return err
 	}
 
+	giveToDirectoryOwner(path)
+	if err == nil {
+		s.lastSuccess.Store(began.Unix())
+	}
 	if err := s.client.rotateBackups(path, s.keep); err != nil { // no reason to take another backup
 		fmt.Fprintln(s.client.env.Stderr, "cannot delete old backups:", err)
 	}

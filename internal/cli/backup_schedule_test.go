@@ -93,7 +93,7 @@ func TestBackupSchedule_IgnoresFileFromTheFuture(t *testing.T) {
 	testkit.Await(t, "a backup", func() bool { return strings.Contains(tm.out.String(), "written to") })
 }
 
-func TestBackupSchedule_RotatesDamagedBackupsApart(t *testing.T) {
+func TestBackup_RotatesDamagedBackupsApart(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if out, err := archive.NewWriter(w, archive.Header{}); err == nil {
@@ -102,20 +102,40 @@ func TestBackupSchedule_RotatesDamagedBackupsApart(t *testing.T) {
 	}))
 	defer server.Close()
 
-	dir := t.TempDir()
-	dated := func(daysAgo int) string { return datedBackupPath(dir, time.Now().AddDate(0, 0, -daysAgo)) }
-	old := []string{dated(7), dated(6), dated(5), dated(4) + ".damaged", dated(3) + ".damaged", dated(2) + ".damaged"}
-	for _, file := range old {
-		testkit.Must(t, os.WriteFile(file, nil, 0o600))
-	}
+	for name, takeBackup := range map[string]func(t *testing.T, dir string){
+		"on a schedule": func(t *testing.T, dir string) {
+			tm, _, stop := scheduleBackups(t, dir, server.URL, "--every=1d", "--keep=2")
+			defer stop()
+			testkit.Await(t, "a damaged backup", func() bool { return strings.Contains(tm.err.String(), "damaged records") })
+		},
+		"once": func(t *testing.T, dir string) {
+			if code := newTerminal().run("backup", dir, "--admin", server.URL, "--keep=2"); code != 1 {
+				t.Errorf("exit code %d, want 1", code)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			dated := func(daysAgo int) string { return datedBackupPath(dir, time.Now().AddDate(0, 0, -daysAgo)) }
+			old := []string{dated(7), dated(6), dated(5), dated(4) + ".damaged", dated(3) + ".damaged", dated(2) + ".damaged"}
+			for _, file := range old {
+				testkit.Must(t, os.WriteFile(file, nil, 0o600))
+			}
 
-	tm, _, stop := scheduleBackups(t, dir, server.URL, "--every=1d", "--keep=2")
-	testkit.Await(t, "a damaged backup", func() bool { return strings.Contains(tm.err.String(), "damaged records") })
-	stop()
-	if damaged, _ := filepath.Glob(dir + "/*.damaged"); len(damaged) != 2 || damaged[0] != old[5] {
-		t.Errorf("damaged backups = %v, want the newest two", damaged)
-	}
-	if complete, _ := filepath.Glob(dir + "/*.gamed"); !slices.Equal(complete, old[:3]) {
-		t.Errorf("complete backups = %v, want %v", complete, old[:3])
+			takeBackup(t, dir)
+			damaged, _ := filepath.Glob(dir + "/*.damaged")
+			if len(damaged) != 2 || damaged[0] != old[5] {
+				t.Fatalf("damaged backups = %v, want the newest two", damaged)
+			}
+			if complete, _ := filepath.Glob(dir + "/*.gamed"); !slices.Equal(complete, old[:3]) {
+				t.Errorf("complete backups = %v, want %v", complete, old[:3])
+			}
+
+			restore := newTerminal()
+			restore.run("restore", dir, "--data-dir", t.TempDir())
+			if !strings.Contains(restore.err.String(), damaged[1]) {
+				t.Errorf("restore printed %q, want a warning that %s is newer", restore.err.String(), damaged[1])
+			}
+		})
 	}
 }

@@ -87,6 +87,7 @@ func openBackup(e *Env, path string) (*backupSource, error) {
 		if history, err := backupHistory(path); err == nil { // an unreadable old file must not prevent the restore
 			warnIfShrunk(e.Stderr, history)
 		}
+		warnIfDamagedIsNewer(e.Stderr, path)
 	}
 
 	file, err := os.Open(path)
