@@ -80,7 +80,7 @@ read_project() {
 	init_container=$id
 
 	config=$(compose config | tr -d "\"'")
-	image=$(sed -n '/^  init:/,/^    image:/s/^    image: //p' <<<"$config")
+	image=$(sed -n '/^  gamed-1:/,/^    image:/s/^    image: //p' <<<"$config")
 	bind=$(sed -n 's/^ *gamed\.bind: //p' <<<"$config" | sort -u)
 }
 
@@ -176,19 +176,29 @@ write_setting() {
 	printf '%s%s' "${others:+$others$'\n'}" "${2+$1=$2$'\n'}" >"$file"
 }
 
-# In 0.4.0, init exits when it has done its work. Docker starts it again and again, which holds the volume too, but it is never healthy.
+# is_init_a_service IMAGE fails for 0.4.0, whose init exits when it has done its work.
 is_init_a_service() {
 	local help
-	help=$(docker run --rm --network none "$image" init --help 2>/dev/null) || return 0 # a broken image is no old one
+	help=$(docker run --rm --network none "$1" init --help 2>/dev/null) || return 0 # a broken image is no old one
 	[[ $help == *GAMED_INIT_HOLD* ]]
 }
 
-# adapt_to_image keeps "up" working with the image that the cluster should run.
+# adapt_to_image keeps "up" working with the image that the cluster should run. Beside nodes of 0.4.0, init and backup keep their newer
+# image, so that the keys stay safe from a prune, and the backups go on.
 adapt_to_image() {
-	if is_init_a_service; then
-		write_setting GAMED_INIT_CONDITION
+	local helper_image
+	write_setting GAMED_HELPER_SUFFIX
+	write_setting GAMED_INIT_CONDITION
+	write_setting GAMED_INIT_RESTART
+	! is_init_a_service "$image" || return 0
+
+	helper_image=$(inspect '{{.Image}}' "$init_container")
+	if is_init_a_service "$helper_image"; then
+		docker tag "$helper_image" "$image-helper"
+		write_setting GAMED_HELPER_SUFFIX -helper
 	else
 		write_setting GAMED_INIT_CONDITION service_started
+		write_setting GAMED_INIT_RESTART on-failure
 	fi
 }
 
@@ -209,12 +219,13 @@ replace_init() {
 # replace_helpers gives the current image, settings and rules to the services that no player depends on.
 replace_helpers() {
 	local service
-	is_init_a_service || return 0 # they keep the newer image
+	is_init_a_service "$image" || return 0 # they keep their image
 	replace_init
 	for service in backup prometheus alertmanager; do
 		[ -z "$(containers --quiet --filter "label=com.docker.compose.service=$service" --filter status=running --filter status=restarting)" ] ||
 			compose up --detach --no-deps --no-build --force-recreate "$service" >&2
 	done
+	docker image rm "$image-helper" >/dev/null 2>&1 || true # it exists only after a rollback to 0.4.0
 }
 
 # replace_node NODE stops a node, which hands its players over, and starts a new container on the same volume.
@@ -281,7 +292,8 @@ upgrade() {
 	# The name of the image always means what the cluster should run, so that "up" changes nothing after an upgrade or a rollback.
 	if [ $# -eq 0 ]; then
 		version=$(git -C "$root" describe --tags --always --dirty 2>/dev/null || true)
-		GAMED_IMAGE=$image-next compose build --build-arg "VERSION=$version" init >&2 || fail "the build has failed; nothing was changed"
+		GAMED_IMAGE=$image-next GAMED_HELPER_SUFFIX='' compose build --build-arg "VERSION=$version" init >&2 ||
+			fail "the build has failed; nothing was changed"
 		set -- "$image-next"
 	fi
 	image_id "$1" >/dev/null || docker pull "$1" >&2 || fail "there is no image $1; nothing was changed"
@@ -555,7 +567,10 @@ report_failed_init() {
 			fail "init fails, so the next \"up\" will fail too"
 			;;
 		running\ *) ! docker logs "$id" 2>&1 | grep '^error: GAMED_' >&2 || fail "a setting of the alerts is wrong: correct it in .env" ;;
-		exited\ *) ! is_init_a_service || fail "init is stopped, so a prune would delete the keys. Run: ${compose_command[*]} up --detach init" ;;
+		exited\ *)
+			! is_init_a_service "$(inspect '{{.Image}}' "$id")" ||
+				fail "init is stopped, so a prune would delete the keys. Run: ${compose_command[*]} up --detach init"
+			;;
 		esac
 	done
 }

@@ -22,7 +22,10 @@ x-open-files: &open-files
     soft: ${GAMED_NOFILE:-20000}
     hard: ${GAMED_NOFILE:-20000}
 
-# "./cluster.sh rollback" changes the condition for an image of 0.4.0, whose init does not keep running.
+# In 0.4.0, init exits and backups have no schedule. So after a rollback to it, cluster.sh leaves these two services on the newer image.
+x-helper-image: &helper-image ${GAMED_IMAGE:-gamed:dev}${GAMED_HELPER_SUFFIX:-}
+
+# If an upgrade from 0.4.0 fails, init has no newer image. cluster.sh then changes this condition, and the restart policy of init.
 x-after-init: &after-init
   init:
     condition: ${GAMED_INIT_CONDITION:-service_healthy}
@@ -78,7 +81,7 @@ services:
   # Then it keeps running, so that a prune does not delete the volume "secrets". If "up" calls it unhealthy, read: docker compose logs init
   init:
     <<: *locked
-    image: ${GAMED_IMAGE:-gamed:dev}
+    image: *helper-image
     pull_policy: never
     build:
       context: .
@@ -88,7 +91,7 @@ services:
     environment:
       <<: *alerting
       GAMED_INIT_HOLD: 127.0.0.1:7303
-    restart: unless-stopped
+    restart: ${GAMED_INIT_RESTART:-unless-stopped}
     network_mode: none
     healthcheck:
       test: ["CMD", "/gamed", "node", "health"]
@@ -163,7 +166,7 @@ services:
   backup:
     <<: *locked
     profiles: [backup]
-    image: ${GAMED_IMAGE:-gamed:dev}
+    image: *helper-image
     pull_policy: never
     restart: unless-stopped
     depends_on: [proxy]

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"gamed/client"
 	"gamed/internal/cli"
@@ -63,4 +64,20 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 	s.expectImage(oldImage)
 	s.expectUpChangesNothing()
 	deposit(3)
+
+	// The predecessor's init would exit, and it has no scheduled backups.
+	s.shell("mkdir backups")
+	s.compose("up", "--detach", "--no-deps", "backup")
+	s.await(time.Minute, "a scheduled backup", func() error {
+		_, err := s.try("sh", "-c", "ls backups/*.gamed")
+		return err
+	})
+	s.await(time.Minute, "init to be healthy", func() error {
+		id := s.compose("ps", "--quiet", "init")
+		if state := s.run("docker", "inspect", "--format", "{{.State.Health.Status}} {{.RestartCount}}", id); state != "healthy 0" {
+			return fmt.Errorf("health and restarts: %s", state)
+		}
+		return nil
+	})
+	s.shell("./cluster.sh check")
 }
