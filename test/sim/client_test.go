@@ -115,8 +115,7 @@ func (w *world) newConn(player string, n *node) *conn {
 
 func (k *conn) ID() uint64                       { return k.id }
 func (k *conn) Player() string                   { return k.player }
-func (k *conn) Identity() part.Identity          { return part.Identity{} }
-func (k *conn) Role() string                     { return part.AnyRole }
+func (k *conn) Identity() part.Identity          { return k.w.guests[k.player] }
 func (k *conn) Text() bool                       { return false }
 func (k *conn) Age() time.Duration               { return k.w.now() - k.opened }
 func (k *conn) HungUp() bool                     { return k.closed.Load() }
@@ -129,6 +128,13 @@ func (k *conn) Close()                           { k.closed.Store(true) }
 func (k *conn) Push(b []byte, _ []envelope.Mark) { k.Send(b) }
 func (k *conn) Send(b []byte)                    { k.write(&k.frames, b) }
 func (k *conn) Welcome(b []byte)                 { k.write(&k.welcome, b) }
+
+func (k *conn) Role() string {
+	if k.Identity().IsGuest {
+		return part.GuestRole
+	}
+	return part.AnyRole
+}
 
 func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
 	if !k.closed.Swap(true) {

@@ -59,7 +59,7 @@ func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
 	w := &world{rnd: stream(1), noise: stream(2), versions: stream(4), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
 		sessionTTL: 10 * time.Minute, idleTimeout: time.Second, replyTimeout: 90 * time.Second, messages: map[envelope.Kind]int{},
-		reached: map[string]bool{}, durableDisks: 1}
+		reached: map[string]bool{}, guests: map[string]part.Identity{}, durableDisks: 1}
 	w.resetBounds()
 	tier.InFakeTime(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts, session ids and the games' generators

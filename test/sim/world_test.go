@@ -84,6 +84,8 @@ type world struct {
 	calls   int             // that phones have made
 	handled int             // messages that workers and relays have processed
 
+	guests map[string]part.Identity // by name; all other players have every role, and no address
+
 	phones         []*phone
 	runningScripts int
 	isFaulty       bool // faults are being injected, so scripts wait without a timeout

@@ -52,7 +52,9 @@ type Budget struct {
 	wasShort      atomic.Bool // memory was short recently, so the largest consumers are still rejected
 	refusals      atomic.Uint64
 	alarms        atomic.Int64
-	entries       entryCounts
+
+	entries         entryCounts
+	shortageEntries entryCounts // those that were made while memory was short
 
 	mu    sync.Mutex // guards what follows
 	own   Usage

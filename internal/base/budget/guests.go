@@ -85,24 +85,43 @@ func (c *entryCounts) largest(now time.Time) (largest netip.Addr, most uint64) {
 	return largest, most
 }
 
-// entryQuota returns how many entries one address may have on this node. Alarms do not tell the whole cost: without a store, or while it
-// follows a running show, an absent guest stays in memory. So the memory level counts too.
+const noQuota = 1<<64 - 1
+
+// quotaOf returns the quota that is one nth of the alarms that fit into AlarmShare.
+func (b *Budget) quotaOf(n uint64) uint64 {
+	return b.smallestLimit.Load() / AlarmShare / alarmBytes / n
+}
+
+// entryQuota returns how many entries one address may have on this node.
 func (b *Budget) entryQuota() uint64 {
-	alarms := b.smallestLimit.Load() / AlarmShare / alarmBytes
 	switch {
-	case b.AlarmsExceed(MaxAlarmShare) || b.Level() >= Critical:
-		return alarms / smallQuotaShare
+	case b.AlarmsExceed(MaxAlarmShare):
+		return b.quotaOf(smallQuotaShare)
 	case b.AlarmsExceed(AlarmShare):
-		return alarms / quotaShare
+		return b.quotaOf(quotaShare)
 	}
 	return noQuota
 }
 
-const noQuota = 1<<64 - 1
+// shortageQuota returns how many of an address's entries may be made while memory is short. Alarms do not tell the whole cost: without a
+// store, or while it follows a running show, an absent guest stays in memory. Earlier entries do not count. Otherwise a failover, which
+// fills the memory at once, would lock out every address that has had many honest guests that day.
+func (b *Budget) shortageQuota() uint64 {
+	if b.Level() >= Critical {
+		return b.quotaOf(smallQuotaShare)
+	}
+	return noQuota
+}
 
 // AdmitGuest reports whether a guest from an address may make one more entry, and counts it. An unknown address is always admitted.
 func (b *Budget) AdmitGuest(now time.Time, address netip.Addr) bool {
-	if !b.IsCounting() || !address.IsValid() || b.entries.addBelow(now, limit.AddrKey(address), b.entryQuota()) {
+	if !b.IsCounting() || !address.IsValid() {
+		return true
+	}
+
+	key := limit.AddrKey(address)
+	fitsShortage := b.Level() < Short || b.shortageEntries.addBelow(now, key, b.shortageQuota())
+	if fitsShortage && b.entries.addBelow(now, key, b.entryQuota()) {
 		return true
 	}
 	b.CountRefusal()
@@ -111,6 +130,9 @@ func (b *Budget) AdmitGuest(now time.Time, address netip.Addr) bool {
 
 // RefusedGuestAddress returns the address with the most entries, if AdmitGuest refuses it now.
 func (b *Budget) RefusedGuestAddress(now time.Time) (address netip.Addr, isRefused bool) {
+	if address, count := b.shortageEntries.largest(now); count > 0 && count >= b.shortageQuota() {
+		return address, true
+	}
 	address, count := b.entries.largest(now)
 	return address, count > 0 && count >= b.entryQuota()
 }

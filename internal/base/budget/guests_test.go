@@ -92,3 +92,18 @@ func TestGuestEntries_ManyAddressesTakeBoundedMemory(t *testing.T) {
 		t.Error("the /64 with 5,000 entries was admitted after other addresses came")
 	}
 }
+
+// A carrier's NAT has had guests all day. Then a failover fills the memory at once.
+func TestGuestEntries_FailoverRefusesNobodyForEarlierEntries(t *testing.T) {
+	for percentBefore, want := range map[uint64]int{55: 256, 66: 0} { // at 66 % the address may be what fills the memory
+		b := New(smallLimit)
+		now := time.Now()
+		b.SetUsed(smallLimit / 100 * percentBefore)
+		admitted(b, now, crowded, 10_000)
+
+		b.SetUsed(smallLimit / 100 * 83)
+		if got := admitted(b, now, crowded, 10_000); got != want {
+			t.Errorf("after entries at %d %%, %d more were admitted, want %d", percentBefore, got, want)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package sim
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/games/trivia"
+	"gamed/internal/base/budget"
+	"gamed/internal/part"
+)
+
+// fillMemory makes all nodes use about 80 % of their limit, whatever they evict.
+func (w *world) fillMemory() {
+	w.actors = append(w.actors, func() {
+		for _, n := range w.slots {
+			entities, _ := n.core.Workers.Entities()
+			w.disks[n.slot].gray.leakedPercent = 80 - min(30+entities, 55)
+		}
+	})
+	if !w.run(5*time.Second, func() bool { return w.slots[0].memory.Level() == budget.Critical }) {
+		w.fail("memory level = %d, want %d", w.slots[0].memory.Level(), budget.Critical)
+	}
+}
+
+// makeGuests lets the players with these names log in as guests from one address.
+func (w *world) makeGuests(address netip.Addr, names ...string) {
+	for _, name := range names {
+		w.guests[name] = part.Identity{IsGuest: true, Network: address, ExpiresAt: time.Now().Add(24 * time.Hour).Unix()}
+	}
+}
+
+func (w *world) addGuests(address netip.Addr, prefix, topic string, count int) (phones []*phone) {
+	for i := range count {
+		name := fmt.Sprint(prefix, i)
+		w.makeGuests(address, name)
+		phones = append(phones, w.addPhone(name, branchOf(topic, name), 0))
+	}
+	return phones
+}
+
+func quiz(questions int) trivia.Show {
+	question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 20}
+	return trivia.Show{Prize: 1000, Pause: 0.5, Questions: slices.Repeat([]trivia.Question{question}, questions),
+		Rules: trivia.Rules{Kind: trivia.Elimination, HasPages: true, HasExport: true}}
+}
+
+func (w *world) awaitPhase(host *phone, phase string) {
+	for deadline := w.now() + 2*time.Minute; !w.failed; w.run(200*time.Millisecond, nil) {
+		if stage := w.callAll("stage", nil, host)[0].Fields(); stage.Text("phase") == phase {
+			return
+		} else if w.now() > deadline {
+			w.fail("%s is in the phase %q after two minutes, want %q", host.topic, stage.Text("phase"), phase)
+		}
+	}
+}
+
+// returnWithNewSessions lets two players join their rooms again: one replaces its session, and that of the other has ended.
+func (w *world) returnWithNewSessions(phones []*phone) {
+	w.callAll("join", nil, phones[:2]...)
+	phones[0].leave(false)
+	phones[1].leave(true)
+	w.run(time.Second, nil)
+	for i, p := range phones[:2] {
+		phones[i] = w.addPhone(p.name, p.topic, 0)
+		w.callAll("join", nil, phones[i])
+	}
+}
+
+// An address has had more guests than its quota would allow. Then a failover fills the memory during a question and a match.
+func TestSimGuests_PlayOnWhenFailoverFillsMemory(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		nat, hall := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+		w.memoryLimit = 2 << 20
+		w.buildCluster(3, 0, true, "files")
+		for _, n := range w.slots {
+			for range 1000 {
+				n.memory.AdmitGuest(time.Now(), nat)
+				n.memory.AdmitGuest(time.Now(), hall)
+			}
+		}
+
+		host := w.addPhone("host", "trivia:live", 0)
+		w.callAll("open", quiz(1), host)
+		fans := w.addGuests(hall, "fan", host.topic, 30)
+		w.callAll("join", nil, fans...)
+		fighters := w.addGuests(nat, "fighter", "duel:", 3)
+		for _, p := range fighters {
+			found := w.callAll("find", nil, p)[0].Fields()
+			p.topic = found.Text("topic")
+			w.callAll("join", nil, p)
+		}
+		w.callAll("start", nil, host)
+		w.awaitPhase(host, "question")
+
+		w.do("kill 3")
+		w.fillMemory()
+		if !w.run(5*time.Second, func() bool { return w.slots[0].memory.RefusesAddress(hall) }) {
+			w.fail("the hall is not a large address")
+		}
+		for _, p := range slices.Concat(fans, fighters) {
+			p.disconnect(0)
+		}
+		w.returnWithNewSessions(fighters) // they have no state in a player part
+		w.callAll("strike", nil, fighters...)
+		w.callAll("answer", answer{Q: 1}, fans...)
+
+		w.awaitPhase(host, "over")
+		for i, reply := range w.callAll("me", nil, fans...) {
+			if me := reply.Fields(); me.Text("role") != "winner" {
+				w.fail("%s has the role %q, want winner", fans[i].name, me.Text("role"))
+			}
+		}
+		for _, p := range slices.Concat(fans, fighters, []*phone{host}) {
+			p.leave(true)
+		}
+		w.skip(time.Hour) // the match ticks until it expires
+	})
+}
