@@ -25,8 +25,8 @@ import (
 var scanBatch = knob.New("core: batch of a scan", 64, 1)
 
 const (
-	// scanPause follows a batch whose players could not all be evicted again, while memory is short. It lets the store save their changes.
-	scanPause = 100 * time.Millisecond
+	// scanPause is the time between two checks of a scan that waits for the store.
+	scanPause = 10 * time.Millisecond
 	// maxScanLoads is how often a scan loads a player that another scan evicts before this one has read it.
 	maxScanLoads = 16
 )
@@ -45,11 +45,11 @@ type absentScan struct {
 
 // scanBatchResult is what the workers have read of one batch.
 type scanBatchResult struct {
-	mu       sync.Mutex // guards what follows, and the uncommitted changes of the scan
-	pending  int
-	sum      part.Tally
-	isStale  bool
-	hasStays bool // a player that was loaded for the scan is still in memory
+	mu      sync.Mutex // guards what follows, and the uncommitted changes of the scan
+	pending int
+	sum     part.Tally
+	isStale bool
+	stayed  []string // the players that were loaded for the scan, and are still in memory
 }
 
 // continueScan lets a room's new attempt take over the running scan, and reports whether it has. A room retries after a backoff, however
@@ -163,7 +163,9 @@ func (s *absentScan) readPlayer(key string, loadsLeft int, result *scanBatchResu
 					s.uncommitted = append(s.uncommitted, uncommitted...)
 					result.sum.Merge(run.Tally())
 					result.isStale = result.isStale || run.IsStale()
-					result.hasStays = result.hasStays || stays
+					if stays {
+						result.stayed = append(result.stayed, key)
+					}
 				})
 			case loadsLeft > 1:
 				sched.AfterFunc(0, func() { s.readPlayer(key, loadsLeft-1, result) })
@@ -189,9 +191,25 @@ func (s *absentScan) finishPlayer(result *scanBatchResult, update func()) {
 	switch { // on another goroutine: this one may hold a worker's lock
 	case result.isStale:
 		sched.AfterFunc(0, s.abandon)
-	case result.hasStays && s.opt.Memory.Level() >= budget.Short:
-		sched.AfterFunc(scanPause, s.readNextBatch)
+	case len(result.stayed) > 0 && s.opt.Memory.Level() >= budget.Short:
+		sched.AfterFunc(0, func() { s.evictOnceStored(s.Partitions.BeginFlush(), result.stayed) })
 	default:
 		sched.AfterFunc(0, s.readNextBatch)
 	}
+}
+
+// evictOnceStored evicts the players that have changed when they were loaded, and continues the scan. Without this wait, the batches would
+// pile up in memory while the store is slow or its disk is full.
+func (s *absentScan) evictOnceStored(flush *replica.Flush, keys []string) {
+	isStored := flush.IsDone() && s.Partitions.StoreFailure() == nil
+	if !isStored && !s.isObsolete() {
+		s.hasAdvanced.Store(true) // a scan that started over would load one more batch
+		sched.AfterFunc(scanPause, func() { s.evictOnceStored(flush, keys) })
+		return
+	}
+
+	for _, key := range keys {
+		s.Workers.EvictEarly(key)
+	}
+	s.readNextBatch()
 }

@@ -253,6 +253,15 @@ func (ws *Workers) Visit(key string, f func(w *Worker, wasInMemory bool), done f
 	}
 }
 
+// EvictEarly evicts the entity of a key, if it is in memory and nothing would be lost. It does not wait for the worker.
+func (ws *Workers) EvictEarly(key string) {
+	_ = ws.enqueueTaskForKey(key, func(w *Worker) { // after an error, the entity stays until it has been idle for long enough
+		if s := w.slots[key]; s != nil && w.stillHasLease(0) {
+			w.evictEarlyIfPossible(s)
+		}
+	})
+}
+
 // WithCommittedState calls f on the worker of a key, with the entity's committed state, or with nil if it is not in memory. After Close it
 // does nothing.
 func (ws *Workers) WithCommittedState(key string, f func(whole *state.Change)) {

@@ -382,3 +382,39 @@ func TestSimScan_ReadsEachPlayerOnceInBatches(t *testing.T) {
 		}
 	})
 }
+
+// Each player that the scan loads changes, so it can be evicted only when the store has it. The store is slow, and memory is short.
+func TestSimScan_WaitsForStoreWhileMemoryIsShort(t *testing.T) {
+	const players, batch = 24, 2
+	seeds(t, 1, 20, func(w *world) {
+		type visits struct{ Count int }
+		g := registerGame(func() {})
+		g.Player = game.PlayerOf(
+			game.OnLeave(func(_ *visits, c *game.PlayerContext) { c.ExpireAfter(7 * 24 * time.Hour) }),
+			crowd.OnStanding(func(v *visits, c *game.PlayerContext, _ *game.None) {
+				v.Count++
+				crowd.Settle(c)
+			}),
+			crowd.OnQuery("present", func(_ visits, _ *game.PlayerContext, _ game.Caller, sum crowd.Accumulator) { sum.Add(0, 1) }))
+		w.games = []game.Game{g}
+		w.memoryLimit = 2 << 20
+		w.buildCluster(1, 0, true, "files")
+		w.registerAbsentPlayers(players)
+		w.fillMemory()
+		w.disks[0].files.SetSlow(time.Second)
+
+		most := 0
+		w.actors = append(w.actors, func() {
+			entities, _ := w.slots[0].core.Workers.Entities()
+			most = max(most, entities)
+		})
+		var got headcount
+		err := w.callAll("count", nil, w.addPhone("host", "register:1", 0))[0].Decode(&got)
+		if err != nil || got != (headcount{Players: players}) {
+			w.fail("the scan found %+v (%v), want %d players", got, err, players)
+		}
+		if want := 2*batch + 2; most > want { // with the host and the room
+			w.fail("%d entities were in memory at once, want at most %d", most, want)
+		}
+	})
+}
