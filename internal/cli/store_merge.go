@@ -3,7 +3,6 @@ package cli
 import (
 	"encoding/binary"
 	"fmt"
-	"os"
 
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -30,7 +29,7 @@ const (
 // openReplicaMerger creates the temporary files. A container with a database may have no writable directory. A small import must work
 // there too, so the keys then stay in memory.
 func (c *storeCommand) openReplicaMerger() (*replicaMerger, error) {
-	dir, err := os.MkdirTemp(c.temporaryDir(), "import-")
+	dir, err := files.MakeScratchDir(c.temporaryDir())
 	if err != nil {
 		fmt.Fprintf(c.env.Stderr, "the import keeps all keys in memory, because it cannot create temporary files: %v. "+
 			"For millions of records, set TMPDIR\n", err)

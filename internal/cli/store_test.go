@@ -16,6 +16,7 @@ import (
 	"gamed/internal/store/archive"
 	"gamed/internal/store/files"
 	"gamed/internal/store/state"
+	"gamed/internal/testkit"
 )
 
 // An operator exports the directory of one node and imports it into another one. Then the operator restores a single account from the
@@ -153,8 +154,37 @@ func TestImport_KeepsHighestVersionAcrossBatches(t *testing.T) {
 			t.Errorf("state of p%d = %q, want that of term 3", i, got)
 		}
 	}
-	if left, _ := filepath.Glob(filepath.Join(dir, "import-*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(dir, "*import-*")); len(left) > 0 {
 		t.Errorf("the import left %v", left)
+	}
+}
+
+// A copy of a running import's files is what a kill leaves. The next import deletes it, and so does a node that opens the directory.
+func TestImport_FilesOfKilledImportAreDeleted(t *testing.T) {
+	dir := t.TempDir()
+	c := &storeCommand{env: &newTerminal().Env, dataDir: dir}
+	running, err := c.openReplicaMerger()
+	testkit.Must(t, err)
+	defer running.close()
+	want, _ := filepath.Glob(filepath.Join(dir, "*import-*"))
+
+	for name, next := range map[string]func(){
+		"an import": func() {
+			merger, err := c.openReplicaMerger()
+			testkit.Must(t, err)
+			testkit.Must(t, merger.close())
+		},
+		"a start": func() {
+			s, err := files.Open(dir, files.Options{})
+			testkit.Must(t, err)
+			testkit.Must(t, s.Close())
+		},
+	} {
+		testkit.Must(t, os.CopyFS(want[0]+name, os.DirFS(want[0])))
+		next()
+		if got, _ := filepath.Glob(filepath.Join(dir, "*import-*")); !slices.Equal(got, want) {
+			t.Errorf("after %s there are %v, want only the running import's %v", name, got, want)
+		}
 	}
 }
 

@@ -108,6 +108,9 @@ func Open(dir string, opt Options) (*Store, error) {
 		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), s.closeEngine())
 	}
 
+	if !opt.ReadOnly {
+		removeAbandonedScratches(dir)
+	}
 	s.disk.shouldRetry.Store(true)
 	return s, nil
 }

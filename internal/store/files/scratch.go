@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -18,7 +20,35 @@ type Scratch struct {
 	dir string
 }
 
-const scratchCacheBytes = 16 << 20
+const (
+	scratchCacheBytes = 16 << 20
+	scratchPrefix     = "gamed-import-"
+)
+
+// MakeScratchDir creates a directory for OpenScratch in parent. It first deletes those that killed processes have left there.
+func MakeScratchDir(parent string) (dir string, err error) {
+	removeAbandonedScratches(parent)
+	return os.MkdirTemp(parent, scratchPrefix)
+}
+
+// removeAbandonedScratches deletes the maps in parent whose lock nobody holds. It ignores errors, because the next call tries again.
+func removeAbandonedScratches(parent string) {
+	entries, _ := os.ReadDir(parent)
+	for _, entry := range entries {
+		if !entry.IsDir() || !strings.HasPrefix(entry.Name(), scratchPrefix) {
+			continue
+		}
+
+		dir := filepath.Join(parent, entry.Name())
+		if contents, _ := os.ReadDir(dir); len(contents) <= 1 { // its process may be about to take the lock
+			continue
+		}
+		if lock, err := pebble.LockDirectory(dir, vfs.Default); err == nil {
+			_ = lock.Close()
+			_ = os.RemoveAll(dir)
+		}
+	}
+}
 
 // OpenScratch creates an empty map in dir, which Close deletes with all its contents. If dir is "", the map is in memory.
 func OpenScratch(dir string) (*Scratch, error) {
