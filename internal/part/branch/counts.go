@@ -159,11 +159,21 @@ func (r *Room) handleOwnSum(c *part.Context, n *pendingSum, t part.Tally, missin
 		r.beginTallySum(c, n.Request)
 	case n.Request.ID == 0: // nobody asked for this sum: it only kept the round alive, see keepAliveInterval
 		c.Entries.Delete(pendingSumsTable, key)
+		if n.Request.Round == r.OpenRound && isDeserted(c, &t, missing) {
+			c.Cancel(keepAliveTimer)
+		}
 	default:
 		n.Tally = t
 		n.Missing = missing
 		r.deliverFinishedSum(c, n)
 	}
+}
+
+// isDeserted reports whether a branch's round has nothing that could expire, and no member who could add to it. A game need not close a
+// round that it has peeked at, so nothing else would let the branches of a finished show leave memory.
+func isDeserted(c *part.Context, t *part.Tally, missing part.Uncounted) bool {
+	isEmpty := t.Slots == [part.TallySlots]int64{} && len(t.Best) == 0
+	return isEmpty && len(missing.Partitions) == 0 && c.Roster.Len() == 0
 }
 
 // mergeFollowerSum adds a follower's sum to a pending sum, at most once for each follower and request.
