@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,11 +17,13 @@ import (
 
 	"gamed/games/trivia"
 	"gamed/internal/admin"
+	"gamed/internal/base/limit"
 )
 
 const (
 	readTimeout    = 10 * time.Second // per row; long enough for a failover
 	maxReads       = 8                // concurrent reads per node; anybody can trigger one
+	maxReadsOfAddr = 2                // those that one address may trigger
 	maxCachedBytes = 16 << 20
 	cacheOverhead  = 256 // bytes charged per cache entry, in addition to its picture
 )
@@ -35,6 +38,7 @@ type servingNode interface {
 type site struct {
 	node    servingNode
 	reads   *semaphore.Weighted
+	turns   *limit.Turns
 	imports *semaphore.Weighted // one at a time, which bounds their memory
 	loads   singleflight.Group  // the whole audience asks for a picture in the same moment
 
@@ -45,7 +49,15 @@ type site struct {
 }
 
 func newSite(n servingNode) *site {
-	return &site{node: n, reads: semaphore.NewWeighted(maxReads), imports: semaphore.NewWeighted(1), pictures: map[string][]byte{}}
+	return &site{node: n, reads: semaphore.NewWeighted(maxReads), turns: limit.NewTurns(maxReadsOfAddr), imports: semaphore.NewWeighted(1),
+		pictures: map[string][]byte{}}
+}
+
+// readInTurn calls read within the share of the request's address. Anybody can invent ids, and while the store is slow each such read
+// takes seconds.
+func (s *site) readInTurn(r *http.Request, read func() error) error {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // all requests without an address count as one
+	return s.turns.Do(r.Context(), from.Addr(), read)
 }
 
 // readRow decodes a row into v. The key "" is the table's first row.
@@ -117,17 +129,18 @@ func (s *site) readPicture(ctx context.Context, id string) ([]byte, error) {
 
 // serveCached serves a picture from the cache, and calls read on a miss.
 func (s *site) serveCached(w http.ResponseWriter, r *http.Request, key string, read func() ([]byte, error)) {
-	load := func() (any, error) { return s.loadPicture(r.Context(), key, read) }
-	loaded, err, _ := s.loads.Do(key, load)
-	for errors.Is(err, context.Canceled) && r.Context().Err() == nil { // the client whose request did the reading has gone
-		loaded, err, _ = s.loads.Do(key, load)
-	}
-	if err != nil {
-		writeReadError(w, err)
-		return
+	picture, isCached := s.findCachedPicture(key)
+	if !isCached { // the turn comes first, or others would share a load that waits behind all requests of this address
+		err := s.readInTurn(r, func() (err error) {
+			picture, err = s.shareLoad(r.Context(), key, read)
+			return err
+		})
+		if err != nil {
+			writeReadError(w, err)
+			return
+		}
 	}
 
-	picture := loaded.([]byte)
 	w.Header().Set("Content-Type", "application/octet-stream")
 	if isPicture(picture) {
 		w.Header().Set("Content-Type", http.DetectContentType(picture))
@@ -142,12 +155,26 @@ func isPicture(content []byte) bool {
 	return strings.HasPrefix(http.DetectContentType(content), "image/")
 }
 
+// shareLoad loads a picture, or waits for the request that is loading it.
+func (s *site) shareLoad(ctx context.Context, key string, read func() ([]byte, error)) ([]byte, error) {
+	load := func() (any, error) { return s.loadPicture(ctx, key, read) }
+	loaded, err, _ := s.loads.Do(key, load)
+	for errors.Is(err, context.Canceled) && ctx.Err() == nil { // the client whose request did the reading has gone
+		loaded, err, _ = s.loads.Do(key, load)
+	}
+	return loaded.([]byte), err
+}
+
+func (s *site) findCachedPicture(key string) (picture []byte, isCached bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	picture, isCached = s.pictures[key]
+	return picture, isCached
+}
+
 // loadPicture runs only once at a time for a key.
 func (s *site) loadPicture(ctx context.Context, key string, read func() ([]byte, error)) ([]byte, error) {
-	s.mu.Lock()
-	picture, isCached := s.pictures[key]
-	s.mu.Unlock()
-	if isCached {
+	if picture, isCached := s.findCachedPicture(key); isCached {
 		return picture, nil
 	}
 

@@ -26,7 +26,10 @@ type importResult struct {
 // serveImport reads the questions of an uploaded file. It needs no token: only the host who uploaded the file knows its id.
 func (s *site) serveImport(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
-	_, _, err := s.readChunk(r.Context(), id, 0, false) // check the id first, so that a stranger cannot occupy the import slot
+	err := s.readInTurn(r, func() error { // check the id first, so that a stranger cannot occupy the import slot
+		_, _, err := s.readChunk(r.Context(), id, 0, false)
+		return err
+	})
 	if err == nil {
 		err = s.imports.Acquire(r.Context(), 1)
 	}

@@ -68,7 +68,7 @@ func (s *site) lookUpPIN(r *http.Request) (name string, err error) {
 		return "", admin.ErrNotFound
 	}
 
-	err = s.readRow(r.Context(), topic, trivia.PINTable, "", &name)
+	err = s.readInTurn(r, func() error { return s.readRow(r.Context(), topic, trivia.PINTable, "", &name) })
 	return name, err
 }
 

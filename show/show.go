@@ -108,8 +108,10 @@ func buildNodeRoutes(n *node.Node, hasHomePage bool) map[string]http.Handler {
 	if !n.HasGame(gameName) {
 		return nil
 	}
+	return newSite(n).routes(hasHomePage)
+}
 
-	s := newSite(n)
+func (s *site) routes(hasHomePage bool) map[string]http.Handler {
 	routes := map[string]http.Handler{
 		"GET /pictures/{id}":         http.HandlerFunc(s.servePicture),
 		"GET /pictures/ahead/{hash}": http.HandlerFunc(s.serveEncryptedPicture),
