@@ -300,7 +300,8 @@ func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejectio
 
 	isOverBudget := p.session == nil && !entity.IsPrivileged(hello.Role) && p.deps.Memory.RefusesAddress(hello.Identity().Network)
 	isNewResume := p.session != nil && hello.Session != "" && !p.isFromSessionConn(hello)
-	if isOverBudget || isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships() {
+	isHoarding := isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships()
+	if isHoarding || isOverBudget && !p.admitReturn(w.Now(), hello) {
 		p.deps.Memory.CountRefusal()
 		return wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the server is short of memory, and your address holds much of it",
 			RetryMS: envelope.RetryMS(entity.HoldsTooMuch)}, false
@@ -311,4 +312,11 @@ func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejectio
 		return wire.Goaway{Code: protocol.CodeUnavailable, Reason: tooManyGuests.Text, RetryMS: envelope.RetryMS(tooManyGuests)}, false
 	}
 	return wire.Goaway{}, true
+}
+
+// admitReturn reports whether a player of a large address may have a new session, to return to a room. That counts as an entry, so the
+// address's quota bounds the memory of these sessions.
+func (p *Entity) admitReturn(now time.Time, hello *envelope.Envelope) bool {
+	mayReturn := slices.ContainsFunc(p.parts, func(pt *entity.Part) bool { return p.mayReturnTo(now, pt) })
+	return mayReturn && p.deps.Memory.AdmitGuest(now, hello.Identity().Network)
 }

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/base/budget"
 	"gamed/internal/entity"
 	"gamed/internal/part"
+	"gamed/internal/player/standings"
 	"gamed/internal/shard"
 )
 
@@ -120,6 +121,13 @@ func (p *Entity) isRefusedByBudget(now time.Time, origin callOrigin) bool {
 	return p.deps.Memory.Refuses(p.session.identity.Network, p.heldBytes(now))
 }
 
+// mayReturnTo reports whether the player may join a room again although its address may not grow. That is so while the part follows the
+// room, as in a running show: the player is in memory anyway, and would be eliminated for missing a question. pt may be nil.
+func (p *Entity) mayReturnTo(now time.Time, pt *entity.Part) bool {
+	isFollowing := pt != nil && standings.Follows(follower{p}, pt) && !pt.IsSettled
+	return isFollowing && p.heldBytes(now) < budget.Allowance
+}
+
 // hoardsMemberships reports whether the player is in many rooms, and its address is among the largest consumers under memory pressure. A
 // membership takes more memory for a moment whenever the session resumes, drops or ends, and the clients of one address can do that all at
 // once.
@@ -140,7 +148,11 @@ func (p *Entity) vetoCallToRoom(now time.Time, origin callOrigin, topic, event s
 	}
 
 	isMember := p.session.isMemberOf(topic)
-	if p.isRefusedByBudget(now, origin) && (!isMember || p.bytesInOtherEntities(now) >= budget.Allowance) {
+	switch {
+	case !p.isRefusedByBudget(now, origin):
+	case isMember && p.bytesInOtherEntities(now) < budget.Allowance:
+	case event == joinEvent && p.mayReturnTo(now, p.findPart(topic)):
+	default:
 		p.deps.Memory.CountRefusal()
 		return &entity.HoldsTooMuch
 	}

@@ -69,6 +69,22 @@ func (w *world) returnWithNewSessions(phones []*phone) {
 	}
 }
 
+// checkQuotaBoundsReturns uses up the quota of a large address. Then not even a contestant may get a new session.
+func (w *world) checkQuotaBoundsReturns(address netip.Addr, p *phone) {
+	for _, n := range w.slots {
+		for !n.dead && n.memory.AdmitGuest(time.Now(), address) {
+		}
+	}
+	p.leave(true)
+	w.run(time.Second, nil)
+
+	p = w.addPhone(p.name, p.topic, 0)
+	if w.run(3*time.Second, func() bool { return p.sessions > 0 }) {
+		w.fail("%s has got a session beyond the quota of its address", p.name)
+	}
+	p.leave(true)
+}
+
 // An address has had more guests than its quota would allow. Then a failover fills the memory during a question and a match.
 func TestSimGuests_PlayOnWhenFailoverFillsMemory(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
@@ -105,7 +121,10 @@ func TestSimGuests_PlayOnWhenFailoverFillsMemory(t *testing.T) {
 		}
 		w.returnWithNewSessions(fighters) // they have no state in a player part
 		w.callAll("strike", nil, fighters...)
+		w.returnWithNewSessions(fans)
 		w.callAll("answer", answer{Q: 1}, fans...)
+		w.checkQuotaBoundsReturns(hall, fans[0])
+		fans = fans[1:]
 
 		w.awaitPhase(host, "over")
 		for i, reply := range w.callAll("me", nil, fans...) {
