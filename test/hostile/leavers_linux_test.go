@@ -47,22 +47,22 @@ var stops = []stop{
 // TestGuestsWhoLeave_FillNoNode: the guests of one address come and go, in each phase of each built-in game, until a small node lets no
 // more in. Then guests of other addresses must get in, and a host must get a complete export. The full tier also tries each place alone.
 func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
-	t.Run("everywhere", func(t *testing.T) { playLeavers(t, stops) })
+	t.Run("everywhere", func(t *testing.T) { playLeavers(t, stops, 64) }) // they fill 2 MiB between two measurements
 	for i, s := range stops {
 		t.Run(s.name, func(t *testing.T) {
 			tier.Require(t, tier.Full)
-			playLeavers(t, stops[i:i+1])
+			playLeavers(t, stops[i:i+1], 32)
 		})
 	}
 }
 
-func playLeavers(t *testing.T, stops []stop) {
-	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %, which is 3.2 MiB later. The newcomers stay, and take
-	// about 16 KiB each. They must not cover that distance by themselves.
+func playLeavers(t *testing.T, stops []stop, limitMiB int) {
+	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %. The newcomers stay, and take about 16 KiB each.
+	// They must not cover that distance by themselves.
 	const contestants, newcomers = 20, 50
 	v := newVault(t, "unused")
 	cmd := exec.Command(testkit.Gamed(t))
-	cmd.Env = append(os.Environ(), "GOMEMLIMIT=32MiB")
+	cmd.Env = append(os.Environ(), fmt.Sprintf("GOMEMLIMIT=%dMiB", limitMiB))
 	n := startAs(t, cmd, "--auth", "jwt", "--auth-key-file", v.file("sign.json"), "--guests", "--guests-per-address", "off",
 		"--data-dir", t.TempDir())
 	n.forgiven = true // a busy machine makes the store slow
