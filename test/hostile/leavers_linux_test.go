@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -134,11 +135,13 @@ func prepareShows(t *testing.T, n *node, host *client.Client, feedToken string, 
 	})
 }
 
-// streamLeavers sends guests until the node has refused them all for a while. It stops early if many have come and left no alarms.
-// Guests that stay in memory are refused before that.
+// streamLeavers sends guests until the node has refused them all for a while, or has let in only a trickle for long.
+// It stops early if many have come and left no alarms. Guests that stay in memory are refused before that.
 func streamLeavers(t *testing.T, n *node, stops []stop) (count int64) {
 	const manyGuests, mostGuests = 10_000, 80_000
 	const steadyAfter = 5 * time.Second // the node needs 2 s to see memory that has become free
+	const longestTrickle = 20 * time.Second
+	firstRefusal := sync.OnceValue(time.Now)
 	var guests atomic.Int64
 	var lastLogin atomic.Pointer[time.Time]
 	lastLogin.Store(new(time.Now()))
@@ -155,7 +158,7 @@ func streamLeavers(t *testing.T, n *node, stops []stop) (count int64) {
 					p.visitStops(guest, stops)
 					isSteady = guest >= manyGuests && guest%100 == 0 && n.metric("gamed_replica_alarms") < manyGuests/10
 				case strings.Contains(err.Error(), "GOAWAY"):
-					isSteady = time.Since(*lastLogin.Load()) > steadyAfter
+					isSteady = time.Since(*lastLogin.Load()) > steadyAfter || time.Since(firstRefusal()) > longestTrickle
 					sleep(t.Context(), 20*time.Millisecond)
 				default:
 					return err
