@@ -56,7 +56,7 @@ type Client struct {
 	sendTimer     *time.Timer // calls sendQueuedCalls at sendTimerAt
 	sendTimerAt   time.Time   // zero: the timer is not set
 	seen          topicOffsets
-	seenAtCutOff  map[string]uint64 // seen when the node said that it is cut off; nil: it has not. Later offsets are valid nowhere else
+	isCutOff      bool // its node has said that it is cut off, so the offsets are valid nowhere else
 	clock         serverClock
 	leaveNetwork  context.CancelCauseFunc // cancels networkCtx
 	stats         Stats

@@ -260,7 +260,7 @@ func (c *Client) buildHelloFrame(token string) []byte {
 		Ref: c.ref, Attempt: c.helloCount, WantsPulse: true}
 	if c.stats.Connects > 0 {
 		h.Session = c.welcome.Session
-		h.Seen = c.seen.offsetsForHello(len(h.Name)+len(h.Token)+len(h.Session), c.seenAtCutOff)
+		h.Seen = c.seen.offsetsForHello(len(h.Name)+len(h.Token)+len(h.Session), c.isCutOff)
 	} else if c.opts.Resume {
 		h.Session = "last"
 	}
@@ -305,7 +305,7 @@ func (c *Client) handleWelcome(l *link, w wire.Welcome) error {
 		l.maxOpenCalls = int(min(w.Limits.Outstanding, 1<<16))
 	}
 
-	c.seenAtCutOff = nil
+	c.isCutOff = false
 	c.stats.Connects++
 	first := c.stats.Connects == 1
 	resumed := w.Resumed && !first

@@ -250,8 +250,8 @@ func (c *Client) handlePush(f *wire.Push) {
 	if c.findEndedRoom(topic) != nil {
 		delete(c.seen, topic)
 	}
-	if topic == "" && string(f.Event) == wire.EventDegraded && c.seenAtCutOff == nil && isCutOff(f.Payload) {
-		c.seenAtCutOff = c.seen.snapshot()
+	if topic == "" && string(f.Event) == wire.EventDegraded && isCutOff(f.Payload) {
+		c.isCutOff = true
 	}
 	isDuplicate := !fresh && string(f.Event) != "state" // a push "state" may repeat the offset of the last push
 	if isDuplicate && !c.seen.takeOvertaken(topic, f.Offset) {

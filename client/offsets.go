@@ -92,27 +92,18 @@ func (o topicOffsets) pruneAfterResume(missed map[string]bool) {
 	}
 }
 
-// snapshot returns the last offset of each topic.
-func (o topicOffsets) snapshot() map[string]uint64 {
-	offsets := make(map[string]uint64, len(o))
-	for topic, st := range o {
-		offsets[topic] = st.seen
-	}
-	return offsets
-}
-
 // helloOffsetBytes is how many bytes of a HELLO the offsets may take. The limit of a HELLO is protocol.MaxFrameHello, and the rest is for
 // the other fields.
 const helloOffsetBytes = protocol.MaxFrameHello - 512
 
 // offsetsForHello returns the offsets for a HELLO in which the other fields take usedBytes. The player's own stream comes first. The
-// server reports topics that do not fit as missed. atCutOff is Client.seenAtCutOff.
-func (o topicOffsets) offsetsForHello(usedBytes int, atCutOff map[string]uint64) []wire.Seen {
+// server reports topics that do not fit as missed.
+func (o topicOffsets) offsetsForHello(usedBytes int, areForked bool) []wire.Seen {
 	out := make([]wire.Seen, 0, len(o))
 	room := helloOffsetBytes - usedBytes
 	add := func(st *topicOffset) {
 		seen := wire.Seen{Topic: st.topic, Offset: st.seen}
-		if earlier, ok := atCutOff[st.topic]; atCutOff != nil && (!ok || earlier != st.seen) {
+		if areForked {
 			seen.Offset = wire.ForkedOffset
 		}
 		if cost := len(st.topic) + 14; cost <= room {

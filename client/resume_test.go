@@ -313,7 +313,7 @@ func TestHello_OffsetsFitFrame(t *testing.T) {
 	delete(st, st.anyTopic())
 	st.recordPushOffset(nil, 7)
 	h := wire.Hello{V: 1, HasToken: true, Token: strings.Repeat("t", 1000), Session: strings.Repeat("s", 64)}
-	h.Seen = st.offsetsForHello(1064, nil)
+	h.Seen = st.offsetsForHello(1064, false)
 
 	if n := len(wire.AppendHello(nil, h)) - 4; n > protocol.MaxFrameHello || n < protocol.MaxFrameHello/2 {
 		t.Fatalf("HELLO size = %d bytes, want between MaxFrameHello/2 and MaxFrameHello", n)

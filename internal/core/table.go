@@ -251,8 +251,8 @@ func degradedPush(isDegraded bool) []byte {
 	return wire.AppendPush(nil, "", 0, wire.EventDegraded, part.NewMap().Bool("on", isDegraded).Payload())
 }
 
-// cutOffPush tells a client that the offsets which it gets from now on are valid on no other connection. The majority gives the same
-// offsets to other pushes.
+// cutOffPush tells a client that its offsets are valid on no other connection. The majority gives the same offsets to other pushes.
+// That includes earlier offsets, because another node of the minority may have been cut off a moment sooner.
 var cutOffPush = wire.AppendPush(nil, "", 0, wire.EventDegraded, part.NewMap().Bool("on", true).Bool("cut_off", true).Payload())
 
 // correctDegradedStatus pushes whether this node is degraded to a new connection whose client may assume otherwise. That happens in two

@@ -201,7 +201,7 @@ namespace Gamed {
         readonly List<Pending> calls = new List<Pending>(); // calls without a final answer and casts that wait, in the app's order
         readonly List<Pending> joins = new List<Pending>(); // those that are answered, and wait for the room's first view
         readonly Dictionary<string, long> seen = new Dictionary<string, long>(); // topic → offset of the last push
-        Dictionary<string, long> seenAtCutOff; // the same when the node said that it is cut off. Later offsets are valid nowhere else
+        bool isCutOff; // its node has said that it is cut off, so the offsets are valid nowhere else
         readonly Dictionary<string, Room> rooms = new Dictionary<string, Room>();
         readonly List<Room> endedRooms = new List<Room>(); // the oldest first
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
@@ -551,8 +551,7 @@ namespace Gamed {
                 var offsets = new Map();
                 foreach (var stream in seen) {
                     room -= Encoding.UTF8.GetByteCount(stream.Key) + 20;
-                    bool isForked = seenAtCutOff != null && !seenAtCutOff.Contains(stream);
-                    if (room > 0) offsets[stream.Key] = isForked ? ForkedOffset : stream.Value;
+                    if (room > 0) offsets[stream.Key] = isCutOff ? ForkedOffset : stream.Value;
                 }
                 hello["session"] = Session;
                 hello["seen"] = offsets;
@@ -800,7 +799,7 @@ namespace Gamed {
             lastRef = Math.Max(lastRef, welcome.Int("ref"));
             pace.SetLimits(limits.Int("rate"), limits.Int("burst"));
             book.Learn(welcome.List("addrs"), link.Address, Tls, welcome.Text("owner"));
-            seenAtCutOff = null;
+            isCutOff = false;
             foreach (var topic in seen.Keys.ToList()) {
                 if (!isResumed || !missed.ContainsKey(topic) || missed.Flag(topic)) seen.Remove(topic); // it goes on at another offset
             }
@@ -828,7 +827,7 @@ namespace Gamed {
                 if (name != "state" && seen.TryGetValue(topic, out var last) && offset <= last) return; // a replay may overlap
                 seen[topic] = offset;
             }
-            if (topic == "" && name == "degraded" && payload.Flag("cut_off")) seenAtCutOff = seenAtCutOff ?? new Dictionary<string, long>(seen);
+            if (topic == "" && name == "degraded" && payload.Flag("cut_off")) isCutOff = true;
             if (name == "state") {
                 // The server repeats its first answer to a join of an earlier connection. This state is newer.
                 foreach (var call in calls.Where(c => c.Topic == topic && c.Ref > 0 && c.Attempt < attempt)) call.IsOutdated = true;

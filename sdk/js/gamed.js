@@ -107,7 +107,7 @@ export class Client {
     this._silentAttempts = 0; // attempts in a row that brought no frame in time
     this._calls = []; // calls without a final answer and casts that wait, in the app's order
     this._seen = new Map(); // topic → offset of the last push
-    this._seenAtCutOff = null; // the same when the node said that it is cut off. Later offsets are valid nowhere else
+    this._isCutOff = false; // its node has said that it is cut off, so the offsets are valid nowhere else
     this._rooms = new Map();
     this._endedRooms = new Map(); // the oldest first
     this._listeners = new Map();
@@ -345,8 +345,7 @@ export class Client {
       let room = HELLO_BYTES - this.token.length;
       for (const [topic, offset] of this._seen) {
         room -= byteLength(topic) + 20;
-        const isForked = this._seenAtCutOff && this._seenAtCutOff.get(topic) !== offset;
-        if (room > 0) hello.seen[topic] = isForked ? Number.MAX_SAFE_INTEGER : offset;
+        if (room > 0) hello.seen[topic] = this._isCutOff ? Number.MAX_SAFE_INTEGER : offset;
       }
     }
     this._send([HELLO, hello]);
@@ -578,7 +577,7 @@ export class Client {
   _welcome(welcome) {
     const { resumed, missed, ended = [], limits = {} } = welcome;
     const link = this._link;
-    this._seenAtCutOff = null;
+    this._isCutOff = false;
     for (const topic of [...this._seen.keys()]) {
       if (!resumed || missed[topic] !== false) this._seen.delete(topic); // its stream goes on at another offset
     }
@@ -617,7 +616,7 @@ export class Client {
       if (event !== "state" && offset <= this._seen.get(topic)) return; // a replay may overlap
       this._seen.set(topic, offset);
     }
-    if (!topic && event === "degraded" && payload && payload.cut_off && !this._seenAtCutOff) this._seenAtCutOff = new Map(this._seen);
+    if (!topic && event === "degraded" && payload && payload.cut_off) this._isCutOff = true;
     if (event === "state") {
       // The server repeats its first answer to a join of an earlier connection. This state is newer.
       for (const call of this._calls) {

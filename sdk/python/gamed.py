@@ -128,7 +128,7 @@ class Client:
         self._silent_attempts = 0  # attempts in a row that brought no frame in time
         self._calls = []  # calls without a final answer and casts that wait, in the app's order
         self._seen = {}  # topic → offset of the last push
-        self._seen_at_cut_off = None  # the same when the node said that it is cut off. Later offsets are valid nowhere else
+        self._is_cut_off = False  # its node has said that it is cut off, so the offsets are valid nowhere else
         self._rooms = {}
         self._ended_rooms = {}  # the oldest first
         self._clock = time.time() - _now()  # the server's time minus _now()
@@ -360,9 +360,8 @@ class Client:
             hello["seen"], room = {}, HELLO_BYTES - len(self.token)
             for topic, offset in self._seen.items():
                 room -= len(json.dumps(topic)) + 20
-                is_forked = self._seen_at_cut_off is not None and self._seen_at_cut_off.get(topic) != offset
                 if room > 0:
-                    hello["seen"][topic] = FORKED_OFFSET if is_forked else offset
+                    hello["seen"][topic] = FORKED_OFFSET if self._is_cut_off else offset
         self._send([HELLO, hello])
 
     def _send(self, frame):
@@ -602,7 +601,7 @@ class Client:
         self._failure = None
         self._pace.set_limits(limits.get("rate"), limits.get("burst"))
         self._book.learn(welcome.get("addrs"), link.address, welcome.get("owner"))
-        self._seen_at_cut_off = None
+        self._is_cut_off = False
         # The streams of the other topics go on at another offset.
         self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and missed.get(topic) is False}
         for room in reversed(list(self._rooms.values())):
@@ -633,8 +632,8 @@ class Client:
             if event != "state" and offset <= self._seen.get(topic, 0):
                 return  # a replay may overlap
             self._seen[topic] = offset
-        if not topic and event == "degraded" and _field(payload, "cut_off") and self._seen_at_cut_off is None:
-            self._seen_at_cut_off = dict(self._seen)
+        if not topic and event == "degraded" and _field(payload, "cut_off"):
+            self._is_cut_off = True
         if event == "state":
             # The server repeats its first answer to a join of an earlier connection. This state is newer.
             for call in self._calls:

@@ -36,7 +36,7 @@ type client struct {
 	ref       uint64
 	open      []*call
 	offset    uint64            // last offset received in the lobby's stream
-	atCutOff  *uint64           // offset when the node said that it is cut off; nil: it has not
+	isCutOff  bool              // its node has said so
 	heard     map[string]uint64 // the ref of each sender's last chat message
 	words     map[string]bool
 	said      []message // acknowledged chat messages
@@ -259,7 +259,7 @@ func (c *client) connect(n *node) {
 	} else {
 		h.Ref = c.ref
 		h.Seen = []wire.Seen{{Topic: lobby, Offset: c.offset}}
-		if c.awaitsState || c.atCutOff != nil && *c.atCutOff != c.offset {
+		if c.awaitsState || c.isCutOff {
 			h.Seen[0].Offset = wire.ForkedOffset
 		}
 	}
@@ -291,7 +291,7 @@ func (c *client) read() {
 		}
 		k.welcomed = true
 		c.awaitsState = slices.Contains(f.Missed, wire.Missed{Topic: lobby, Missed: true})
-		c.atCutOff = nil
+		c.isCutOff = false
 		c.seesDegraded = f.Degraded
 		c.session = f.Session
 		c.noteStartTerm()
@@ -309,8 +309,8 @@ func (c *client) read() {
 			c.seesDegraded = fields.Bool("on")
 			if !fields.Bool("cut_off") {
 				c.degraded = append(c.degraded, c.seesDegraded)
-			} else if c.atCutOff == nil {
-				c.atCutOff = new(c.offset)
+			} else {
+				c.isCutOff = true
 			}
 		}
 		b = b[n:]
@@ -413,9 +413,6 @@ func (c *client) pushed(p wire.Push) {
 	c.offset, c.pushedAt = p.Offset, w.now()
 	if string(p.Event) == "state" {
 		c.awaitsState = false
-		if c.atCutOff != nil {
-			*c.atCutOff = wire.ForkedOffset // the libraries had forgotten their offset at WELCOME
-		}
 		c.checkState(before, isAcrossFork)
 		return
 	}

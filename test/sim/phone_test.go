@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -32,7 +31,7 @@ type phone struct {
 	up, down []frame       // in flight on conn
 	session  string
 	offsets  map[string]uint64 // the last offset of each stream
-	atCutOff map[string]uint64 // the same when the node said that it is cut off; nil: it has not
+	isCutOff bool              // its node has said so
 	ref      uint64
 	open     []*phoneCall
 	retries  int // number of reconnects and retried calls
@@ -176,7 +175,7 @@ func (p *phone) connect(n *node) {
 	if p.session != "" {
 		hello.Ref = p.highestSentRef
 		for topic, offset := range sched.Range(p.offsets) {
-			if earlier, ok := p.atCutOff[topic]; p.atCutOff != nil && (!ok || earlier != offset) {
+			if p.isCutOff {
 				offset = wire.ForkedOffset
 			}
 			hello.Seen = append(hello.Seen, wire.Seen{Topic: topic, Offset: offset})
@@ -211,7 +210,7 @@ func (p *phone) receive() {
 func (p *phone) handleWelcome(frame []byte) {
 	welcome, _ := wire.ParseWelcome(frame[wire.LengthSize:])
 	p.w.logFor(p.name, "is welcomed: resumed %v, missed %v", welcome.Resumed, welcome.Missed)
-	p.atCutOff = nil
+	p.isCutOff = false
 	for _, m := range welcome.Missed {
 		if m.Missed && m.Topic != "" {
 			delete(p.offsets, m.Topic)
@@ -232,8 +231,8 @@ func (p *phone) handleWelcome(frame []byte) {
 func (p *phone) handlePush(push wire.Push) {
 	p.w.logFor(p.name, "gets %q %d %s %.200q", push.Topic, push.Offset, push.Event, push.Payload)
 	p.onPush(push)
-	if fields := part.Payload(push.Payload).Fields(); string(push.Event) == wire.EventDegraded && fields.Bool("cut_off") && p.atCutOff == nil {
-		p.atCutOff = maps.Clone(p.offsets)
+	if fields := part.Payload(push.Payload).Fields(); string(push.Event) == wire.EventDegraded && fields.Bool("cut_off") {
+		p.isCutOff = true
 	}
 	if push.Offset > 0 {
 		p.offsets[string(push.Topic)] = push.Offset
