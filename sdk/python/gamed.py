@@ -12,6 +12,7 @@ All methods belong to the event loop in which the client was entered. A callback
 
 import asyncio
 import base64
+import hashlib
 import inspect
 import itertools
 import json
@@ -44,6 +45,7 @@ MAX_VIEW_STARTS = 3  # a view that has begun more often no longer extends its jo
 ATTEMPT_DELAY = 0.25  # the head start of each IP address of a name over the next (Happy Eyeballs, RFC 8305)
 SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
 MAX_INPUT = 1 << 20  # bytes of one frame from the server
+WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455
 FORKED_OFFSET = 2**53 - 1  # no stream reaches it, so the server sends the topic's state
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
 MAX_RENEWAL_INTERVAL = 86400  # in seconds
@@ -1202,7 +1204,7 @@ async def _dial(address, tls, codec, on_bytes):
     writer.write(f"GET {target} HTTP/1.1\r\nHost: {url.netloc}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
                  f"Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Version: 13\r\n\r\n".encode())
     try:
-        await _expect_status(reader, b"101")
+        await _expect_upgrade(reader, key)
     except BaseException:
         writer.close()
         raise
@@ -1252,10 +1254,14 @@ async def _post(address, tls, path, headers="", body=""):
         writer.close()
 
 
-async def _expect_status(reader, status):
-    line = (await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")[0]
-    if line.split()[1:2] != [status]:
+async def _expect_upgrade(reader, key):
+    line, *headers = (await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")
+    if line.split()[1:2] != [b"101"]:
         raise ConnectionError(f"{line.decode(errors='replace')}: {(await reader.read(200)).decode(errors='replace').strip()}")
+    accept = base64.b64encode(hashlib.sha1((key + WEBSOCKET_GUID).encode()).digest())
+    fields = (header.partition(b":") for header in headers)
+    if not any(name.lower() == b"sec-websocket-accept" and value.strip() == accept for name, _, value in fields):
+        raise ConnectionError("the response has a wrong Sec-WebSocket-Accept")
 
 
 async def _read_frame(reader, length):

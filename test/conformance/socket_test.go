@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +58,7 @@ func TestSocket_NodeClosesWithoutTheServer(t *testing.T) {
 func TestSocket_ChecksTheUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, lib := range libraries() {
-		if lib.name != "js" && lib.name != "csharp" {
+		if !slices.Contains([]string{"js", "csharp", "python"}, lib.name) {
 			continue
 		}
 		for want, acceptPrefix := range map[string]string{"banned": "", "Sec-WebSocket-Accept": "wrong"} {
