@@ -392,7 +392,7 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 		call.unknownSends--
 	}
 	if call.unknownSends == 0 {
-		call.deadline.at = call.deadline.original
+		call.deadline.forgetSuspensions()
 	}
 	if !mayRetry || call.isDone || !call.retryAt.Before(earlierDeadline(call.deadline.at, call.contextDeadline)) {
 		c.dequeueAndCompleteCall(call, nil, refusal)

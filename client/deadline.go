@@ -11,19 +11,31 @@ type deadline struct {
 	at        time.Time
 	original  time.Time // at, before any suspension
 	checkedAt time.Time
+	wokeAt    time.Time // when the last gap ended
+	base      time.Time // at, before the current series of gaps
 }
 
 func newDeadline(now time.Time, timeout time.Duration) deadline {
 	return deadline{at: now.Add(timeout), original: now.Add(timeout), checkedAt: now}
 }
 
-// skipSuspension postpones the deadline by the longest time for which the process has not run. It is for a wait whose request has been
-// sent: the session may have the reply. If all gaps were added, a process that seldom runs would wait many times its timeout.
+// skipSuspension postpones the deadline by the time for which the process has not run. It is for a wait whose request has been sent: the
+// session may have the reply. Gaps with less than minSuspension between them form a series, of which only the longest counts. Otherwise a
+// process that seldom runs would wait many times its timeout.
 func (d *deadline) skipSuspension(now time.Time) {
 	if gap := now.Sub(d.checkedAt); gap > minSuspension {
-		d.at = laterTime(d.at, d.original.Add(gap-deadlineCheckInterval))
+		if d.checkedAt.Sub(d.wokeAt) >= minSuspension {
+			d.base = d.at
+		}
+		d.at = laterTime(d.at, d.base.Add(gap-deadlineCheckInterval))
+		d.wokeAt = now
 	}
 	d.checkedAt = now
+}
+
+func (d *deadline) forgetSuspensions() {
+	d.at = d.original
+	d.base = d.original
 }
 
 // hasPassedOnAnyClock also asks the wall clock, because the monotonic one may stand still while a device sleeps. It is for a call that the

@@ -26,7 +26,7 @@ func TestSuspension_ExtendsOnlyCallsThatMayHaveRun(t *testing.T) {
 	}
 }
 
-func TestSuspension_OnlyTheLongestCounts(t *testing.T) {
+func TestSuspension_OnlyTheLongestOfASeriesCounts(t *testing.T) {
 	began := time.Now()
 	call := &Pending{ref: 1, unknownSends: 1, deadline: newDeadline(began, 30*time.Second)}
 	if call.isExpired(began.Add(time.Minute)) {
@@ -34,5 +34,21 @@ func TestSuspension_OnlyTheLongestCounts(t *testing.T) {
 	}
 	if !call.isExpired(began.Add(2 * time.Minute)) {
 		t.Error("a call of 30 s has not expired after two minutes with one check in each")
+	}
+}
+
+func TestSuspension_EachCountsIfTheProcessRanBetween(t *testing.T) {
+	const timeout, awake = 30 * time.Second, 2 * time.Second
+	now := time.Now()
+	call := &Pending{ref: 1, unknownSends: 1, deadline: newDeadline(now, timeout)}
+	ran := time.Duration(0)
+	for ; !call.isExpired(now) && ran < 2*timeout; ran += deadlineCheckInterval {
+		if ran%awake == 0 {
+			now = now.Add(time.Minute)
+		}
+		now = now.Add(deadlineCheckInterval)
+	}
+	if ran != timeout {
+		t.Errorf("the call has expired after the process had run for %v, want %v", ran, timeout)
 	}
 }

@@ -23,7 +23,7 @@
 //   - The client sends calls in the order in which they were started, as fast as the server's limits allow. Replies may arrive in
 //     another order.
 //   - Every call returns. It returns the reply, an [*Error] with the server's code, or an error that says why there is no reply. It
-//     never waits longer than its context and [Options.CallTimeout]. Once it has been sent, the longest suspension of the process
+//     never waits longer than its context and [Options.CallTimeout]. Once it has been sent, a suspension of the process
 //     does not count towards CallTimeout.
 //   - When the server replies with a code of class retry, the client retries the call with the same ref. The
 //     exception is "internal". Later calls wait until it completes: all of them after rate_limited, busy and moved, else those of

@@ -43,7 +43,7 @@ type Options struct {
 	DialTimeout    time.Duration // for Dial as a whole, default 15 s
 	ConnectTimeout time.Duration // for one address, default 3 s; TLS and WebSocket with a busy node get longer
 	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s; each heartbeat of a busy server restarts it
-	CallTimeout    time.Duration // for a call with its retries and reconnects, default 30 s, plus the longest suspension after sending
+	CallTimeout    time.Duration // for a call with its retries and reconnects, default 30 s, plus suspended time after sending
 	WriteTimeout   time.Duration // for a write to the socket that makes no progress, default 5 s
 	BackoffMin     time.Duration // initial reconnect backoff, default 50 ms
 	BackoffMax     time.Duration // maximum reconnect backoff, default 5 s

@@ -109,7 +109,7 @@ namespace Gamed {
             public long RetryAt, Deadline;
             public int UnknownSends;                 // the sends that the server may have executed
             public long UnsentDeadline;              // applies while there are none
-            public long Credit;                      // the suspended time that Deadline includes
+            public long Credit;                      // what Deadline includes for the current series of gaps
             public bool IsSent, IsCast, IsInBatch, IsOutdated;
             public GamedException Refusal;           // the last answer that may be retried
             public Room Room;                        // of a join or leave
@@ -166,7 +166,7 @@ namespace Gamed {
         public string CaPem;
         /// <summary>Speak msgpack instead of JSON, for smaller frames. Set it before the first call.</summary>
         public bool Msgpack;
-        /// <summary>How long a call may take, reconnects included. Once it has been sent, the longest suspension does not count.</summary>
+        /// <summary>How long a call may take, reconnects included. Once it has been sent, suspended time does not count.</summary>
         public TimeSpan Timeout = TimeSpan.FromSeconds(30);
         /// <summary>The default uses .NET's sockets. The client itself needs neither threads nor timers.</summary>
         public ITransport Transport;
@@ -214,6 +214,7 @@ namespace Gamed {
         long attempt, lastRef, nextDial;
         long lastPoll, graceUntil;
         long lastRun = Now;              // see NoteSuspension
+        long wokeAt = Now - StallMs;     // when the last gap between two runs ended
         double lastRunClock = WallClock;
         int failures;
         int silentAttempts; // attempts in a row that brought no frame in time
@@ -642,14 +643,18 @@ namespace Gamed {
         void NoteSuspension() {
             long gap = Now - lastRun, uncounted = (long)(WallClock - lastRunClock);
             long counted = gap > StallMs ? gap - GraceMs : 0;
+            bool isNewSeries = lastRun - wokeAt >= StallMs;
             lastRun += gap;
             lastRunClock += uncounted;
             if (counted == 0 && uncounted <= JumpMs) return;
+            // Of gaps that follow each other at once, only the longest counts. Otherwise an app that polls seldom would wait for minutes.
+            wokeAt = lastRun;
             foreach (var call in calls.Concat(joins)) {
+                if (isNewSeries) call.Credit = 0;
                 if (uncounted > JumpMs) call.UnsentDeadline -= uncounted;
                 if (call.UnknownSends == 0) {
                     call.Deadline = call.UnsentDeadline;
-                } else if (counted > call.Credit) { // only the longest gap counts, or an app that polls seldom would wait for minutes
+                } else if (counted > call.Credit) {
                     call.Deadline += counted - call.Credit;
                     call.Credit = counted;
                 }

@@ -14,7 +14,7 @@ export interface Options {
   msgpack?: boolean;
   /** "last" resumes the player's last session, for example after a page reload or an app restart. */
   session?: "last";
-  /** The call timeout in ms, including reconnects. Default 30,000. Once a call has been sent, the longest suspension does not count. */
+  /** The call timeout in ms, including reconnects. Default 30,000. Once a call has been sent, suspended time does not count. */
   timeout?: number;
 }
 

@@ -115,6 +115,7 @@ export class Client {
     this._hasClock = false; // a PONG has set it
     this._lastTick = { at: now(), wall: Date.now(), wasSkipped: false };
     this._lastRun = { at: now(), wall: Date.now() }; // see _noteSuspension
+    this._wokeAt = -Infinity; // when the last gap between two runs ended
     this._tickTimer = setInterval(() => this._tick(), TICK_MS);
     this._dialTimer = setTimeout(() => this._dial(), 0); // so that the caller can add listeners first
     this._flushTimer = undefined;
@@ -138,7 +139,7 @@ export class Client {
   }
 
   /** Sends an event to a topic and resolves with the answer. The call survives reconnects; it fails after `timeout` ms.
-   * Once it has been sent, the app's longest suspension does not count. */
+   * Once it has been sent, the time for which the app is suspended does not count. */
   call(topic, event, payload, timeout) {
     return this._begin(topic, event, payload, { timeout });
   }
@@ -437,9 +438,16 @@ export class Client {
     const counted = gap > STALL_MS ? gap - TICK_MS : 0;
     const uncounted = this._lastRun.wall - last.wall - gap;
     if (!counted && uncounted <= STALL_MS) return;
-    // Only the longest gap counts. Otherwise a hidden tab, with one tick a minute, would wait for hours.
-    for (const room of this._rooms.values()) room._viewCredit = Math.max(room._viewCredit, counted);
+    // Of gaps that follow each other at once, only the longest counts. Otherwise a hidden tab, with one tick a minute, would wait for hours.
+    const isNewSeries = last.at - this._wokeAt >= STALL_MS;
+    this._wokeAt = this._lastRun.at;
+    for (const room of this._rooms.values()) {
+      if (isNewSeries) room._viewCredit = 0;
+      room._viewDeadline += Math.max(counted - room._viewCredit, 0);
+      room._viewCredit = Math.max(room._viewCredit, counted);
+    }
     for (const call of this._calls) {
+      if (isNewSeries) call.credit = 0;
       if (uncounted > STALL_MS) call.unsentDeadline -= uncounted;
       if (!call.unknownSends) {
         call.deadline = call.unsentDeadline;
@@ -665,7 +673,7 @@ export class Client {
     if (size > FRAME_BYTES) throw new GamedError("frame_too_large", "a call has 64 KB at most");
     this._noteSuspension();
     const deadline = now() + timeout;
-    // unknownSends counts the sends that the server may have executed. credit is the suspended time that deadline includes.
+    // unknownSends counts the sends that the server may have executed. deadline includes credit for the current series of gaps.
     const timing = { retryAt: 0, deadline, unsentDeadline: deadline, unknownSends: 0, credit: 0 };
     return { topic, event, body, size, ref: 0, isSent: false, ...timing, resolve() {}, reject() {} };
   }
@@ -838,7 +846,7 @@ export class Room {
     this._isAsking = false; // for the whole view
     this._waits = []; // of joins, for the first view
     this._viewDeadline = 0; // for those joins; each part of the view extends it
-    this._viewCredit = 0; // the longest suspension since that deadline was set
+    this._viewCredit = 0; // what that deadline includes for the current series of gaps
     this._viewStarts = 0; // how often a view in several parts has begun since then
   }
 
@@ -904,7 +912,7 @@ export class Room {
   }
 
   _expireWaits() {
-    if (!this._waits.length || this._viewDeadline + this._viewCredit > now()) return;
+    if (!this._waits.length || this._viewDeadline > now()) return;
     this._endWaits(new GamedError("timeout", `the state of ${this.topic} did not come`));
   }
 

@@ -85,7 +85,7 @@ def connect(*addresses, **options):
     tls        True, or an ssl.SSLContext
     msgpack    True: speak msgpack instead of JSON. Frames are smaller, and bytes arrive as bytes, not as base64
     timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError).
-               Once a call has been sent, the program's longest suspension does not count
+               Once a call has been sent, the time for which the program is suspended does not count
     on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", GamedError) and ("lost", GamedError)
     on_error   called with a GamedError when a connection attempt, a token's renewal or a resynchronization has failed
     on_push    called with (topic, event, payload) for every push, also those of topics that were not joined here
@@ -136,6 +136,7 @@ class Client:
         self._clock = time.time() - _now()  # the server's time minus _now()
         self._has_clock = False  # a PONG has set it
         self._last_run = _now(), time.time()  # see _note_suspension
+        self._woke_at = float("-inf")  # when the last gap between two runs ended
         self._tasks = set()
         self._ready = self._flush_timer = None
 
@@ -452,10 +453,17 @@ class Client:
         uncounted = self._last_run[1] - wall_before - gap
         if not counted and uncounted <= STALL:
             return
-        # Only the longest gap counts. Otherwise a program that often blocks would wait many times its timeout.
+        # Of gaps that follow each other at once, only the longest counts. Otherwise a program that seldom runs would wait for hours.
+        is_new_series = before - self._woke_at >= STALL
+        self._woke_at = self._last_run[0]
         for room in self._rooms.values():
+            if is_new_series:
+                room._view_credit = 0
+            room._view_deadline += max(counted - room._view_credit, 0)
             room._view_credit = max(room._view_credit, counted)
         for call in self._calls:
+            if is_new_series:
+                call.credit = 0
             if uncounted > STALL:
                 call.unsent_deadline -= uncounted
             if not call.unknown_sends:
@@ -867,7 +875,7 @@ class Room:
         self._asking = None  # the last call for the whole view
         self._waits = []  # futures of the joins that wait for the first view; their result is an error or None
         self._view_deadline = 0  # for those joins; each part of the view extends it
-        self._view_credit = 0  # the longest suspension since that deadline was set
+        self._view_credit = 0  # what that deadline includes for the current series of gaps
         self._view_starts = 0  # how often a view in several parts has begun since then
         self._failure = None  # why no view will come any more
 
@@ -926,7 +934,7 @@ class Room:
         return bool(self._waits) or self._mirror.is_partial()
 
     def _expire_waits(self):
-        if self._waits and self._view_deadline + self._view_credit <= _now():
+        if self._waits and self._view_deadline <= _now():
             self._wake_waits(GamedError("timeout", f"the state of {self.topic} did not come"))
 
     def _end_waits(self, error):
@@ -1004,7 +1012,7 @@ class _Call:
         self.ref = 0  # 0: never sent
         self.unknown_sends = 0  # the sends that the server may have executed
         self.unsent_deadline = deadline  # applies while there are none
-        self.credit = 0  # the suspended time that deadline includes
+        self.credit = 0  # what deadline includes for the current series of gaps
         self.attempt = 0  # the connection on which it was sent first
         self.answer = None  # a future; None for casts and for the client's own joins
         self.room = None  # of a join or leave

@@ -253,9 +253,9 @@ var scenarios = map[string]func(tr *trial){
 		}
 	},
 
-	// One purchase is executed, and its reply is lost. A second one cannot be sent. Then the app sleeps for longer than a call may take.
+	// One purchase is executed, and its reply is lost. A second one cannot be sent. Then the app sleeps three times, offline in between.
 	"suspended": func(tr *trial) {
-		const timeout = 7 * time.Second
+		const timeout, asleep, awake = 12 * time.Second, 8 * time.Second, 2500 * time.Millisecond
 		tr.driver = tr.startDriver(tr.T)
 		link := tr.newLink(0, 0)
 		tr.connectOver(link, timeout)
@@ -275,8 +275,14 @@ var scenarios = map[string]func(tr *trial){
 			tr.see(`["clock"]`)
 		}
 
+		for range 2 {
+			testkit.Must(tr, tr.driver.process.Signal(syscall.SIGSTOP))
+			time.Sleep(asleep)
+			testkit.Must(tr, tr.driver.process.Signal(syscall.SIGCONT))
+			time.Sleep(awake)
+		}
 		testkit.Must(tr, tr.driver.process.Signal(syscall.SIGSTOP))
-		time.Sleep(timeout + time.Second)
+		time.Sleep(5 * time.Second) // the longest pause between two attempts
 		link.setOffline(false)
 		testkit.Must(tr, tr.driver.process.Signal(syscall.SIGCONT))
 		tr.see(`["connected",{"resumed":true}]`, `["reply",3,"ok",{"purchases":3}]`, `["reply",4,"timeout"]`)
