@@ -70,7 +70,7 @@ const (
 	FlagDisplaced  Flags = 1 << 28 // Gone: a drain or an outage of the gateway has closed the socket
 	FlagChecked    Flags = 1 << 29 // Out: the socket belongs to its session, as of the table whose term is Ref
 	FlagAudit      Flags = 1 << 30 // Seen, AskSeen: only the socket is checked. A Seen may have the socket's audit.SocketHash in Ref
-	FlagPaced      Flags = 1 << 31 // Push: more of a view follows, unless a stream.Receipt says that the receiver is behind
+	FlagPaced      Flags = 1 << 31 // Push: a part of a large view. From now on, a stream.Receipt says when the receiver is behind
 )
 
 // Has reports whether any of these flags is set.

@@ -118,8 +118,24 @@ func (r *Entity) awaitReceipts(now time.Time, at transferPosition, members []*me
 	}
 }
 
+// pauseDeltas gives an empty transfer to each member who is behind and has none. In a world that changes faster than the link, the deltas
+// would overflow its send queue. When it has caught up, one diff replaces all that it has skipped.
+func (r *Entity) pauseDeltas(now time.Time, account *relayAccount, behind []string) {
+	for _, name := range behind {
+		m := r.members.byName[name]
+		if m == nil || m.view == nil || m.transfer != nil {
+			continue
+		}
+		if m.isAttached && m.node == account.node {
+			m.transfer = &viewTransfer{transferPosition: transferPosition{diff: &viewDiff{current: m.view}}, member: m, sentAt: now}
+			account.transfers = append(account.transfers, m.transfer)
+		}
+	}
+}
+
 // continueTransfers sends the next step to the members of a relay who are not behind. Those at the same position share the pushes.
 func (r *Entity) continueTransfers(now time.Time, account *relayAccount, receipt *stream.Receipt) {
+	r.pauseDeltas(now, account, receipt.Behind)
 	if len(account.transfers) == 0 {
 		return
 	}
@@ -152,6 +168,7 @@ func (r *Entity) continueTransfers(now time.Time, account *relayAccount, receipt
 			r.awaitReceipts(now, at, members)
 		} else {
 			r.views.hasChanged = true // these members have skipped the updates since the transfer began
+			account.pollAfter(now, transferStepInterval)
 		}
 	}
 	if len(slow) > 0 && r.deps.Memory.OwnLevel() >= budget.Short {

@@ -148,3 +148,47 @@ func TestTransfer_SlowMemberIsClosedWhenMemoryIsShort(t *testing.T) {
 		}
 	})
 }
+
+// The relay lists a member as soon as its socket has a backlog. That may be the end of the view, or deltas that came faster than the link.
+func TestTransfer_MemberWhoIsBehindSkipsDeltas(t *testing.T) {
+	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
+		p.call("ann", "join")
+		p.call("bob", "join")
+		p.runFor(2 * time.Second)
+		p.behind = []string{"ann"}
+		p.call("bob", "start")
+		p.runFor(2 * positionDelay)
+
+		before := p.bytes["ann"]
+		p.runFor(time.Second)
+		if got := p.bytes["ann"] - before; got > 0 || p.tickOf("bob") <= p.tickOf("ann") {
+			t.Fatalf("ann got %d bytes while behind, and has tick %d, want none, and less than bob's %d", got, p.tickOf("ann"), p.tickOf("bob"))
+		}
+
+		p.behind = nil
+		p.runFor(2 * maxTransferPollDelay)
+		if got := p.bytes["ann"] - before; p.tickOf("ann") != p.tickOf("bob") || got > transferStepBytes {
+			t.Errorf("ann has tick %d after %d bytes, want bob's %d by deltas", p.tickOf("ann"), got, p.tickOf("bob"))
+		}
+	})
+}
+
+func TestTransfer_DeltasFollowTheLastStepUnlessBehind(t *testing.T) {
+	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
+		p.call("ann", "join")
+		for p.tickOf("ann") < 0 {
+			p.runFor(time.Millisecond)
+		}
+		p.call("ann", "step")
+		if got := p.tickOf("ann"); got != 1 {
+			t.Fatalf("ann has tick %d with the reply to its first call, want 1", got)
+		}
+
+		p.behind = []string{"ann"}
+		p.runFor(2 * transferStepInterval)
+		p.call("ann", "step")
+		if got := p.tickOf("ann"); got != 1 {
+			t.Errorf("ann has tick %d while the end of the view is in the send queue, want 1", got)
+		}
+	})
+}

@@ -1,12 +1,13 @@
 package relay
 
 import (
-	"maps"
 	"slices"
+
+	"gamed/internal/base/sched"
 )
 
-// pacedMembers are the members of a topic, by name, who have got a part of a large view. The room sends the next part when a receipt does
-// not list them as behind.
+// pacedMembers are the members of a topic, by name, who have got a part of a large view. The room sends them neither the next part nor a
+// delta while the receipts list them as behind.
 type pacedMembers map[string]*subscriber
 
 // add is called before a part is written. Interleave keeps the backlog out of the kernel, where it would delay heartbeats and other topics,
@@ -19,8 +20,13 @@ func (p *pacedMembers) add(sub *subscriber) {
 	sub.sink.Interleave()
 }
 
-// listBehind returns the members who have no room for the next part, and forgets the others.
-func (p *pacedMembers) listBehind(topic string) []string {
-	maps.DeleteFunc(*p, func(_ string, sub *subscriber) bool { return sub.held == nil && !sub.sink.IsBehind(topic) })
-	return slices.Sorted(maps.Keys(*p))
+// listBehind returns the members who have no room for more.
+func (p *pacedMembers) listBehind(topic string) (behind []string) {
+	for name, sub := range sched.Range(*p) {
+		if sub.held != nil || sub.sink.IsBehind(topic) {
+			behind = append(behind, name)
+		}
+	}
+	slices.Sort(behind)
+	return behind
 }

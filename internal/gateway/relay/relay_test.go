@@ -471,20 +471,19 @@ func TestReceipt_ListsPacedMembersWhoAreBehind(t *testing.T) {
 		ann := batch.attach("ann", 1, 0)
 		batch.attach("bob", 2, 0)
 		cat := batch.attach("cat", 3, 0)
-		ann.isBehind.Store(true)
 		cat.isBehind.Store(true)
 
 		e := stream.Source{Topic: topic}.Announce(wire.AppendPush(nil, topic, 0, "sync", nil), "")
 		e.SetReceivers("ann bob")
 		e.Flags = envelope.FlagPaced
 		batch.relays.Handle(&e)
-		for _, want := range [][]string{{"ann"}, nil} {
+		for _, want := range [][]string{{"ann"}, nil, {"ann"}} {
+			ann.isBehind.Store(want != nil)
 			batch.relays.Handle(new(stream.Source{Topic: topic}.AskReceipt(1)))
 			synctest.Wait()
 			if got := batch.receipt.Behind; !slices.Equal(got, want) {
 				t.Errorf("Behind = %v, want %v", got, want)
 			}
-			ann.isBehind.Store(false)
 		}
 		if !ann.isInterleaved.Load() || cat.isInterleaved.Load() {
 			t.Error("want only the sockets of paced members interleaved")
