@@ -302,11 +302,12 @@ func TestWriteDeadline_FramesBridgeAStall(t *testing.T) {
 	for name, tc := range map[string]struct {
 		isInterleaved             bool
 		pingSeconds, closedSecond int
+		reason                    Reason
 	}{
-		"silent":          {isInterleaved: true, closedSecond: 5},
-		"falls silent":    {isInterleaved: true, pingSeconds: 40, closedSecond: 45},
-		"never reads":     {isInterleaved: true, pingSeconds: 1000, closedSecond: 120},
-		"not interleaved": {pingSeconds: 1000, closedSecond: 5},
+		"silent":          {isInterleaved: true, closedSecond: 30, reason: "idle"},
+		"falls silent":    {isInterleaved: true, pingSeconds: 40, closedSecond: 70, reason: "idle"},
+		"never reads":     {isInterleaved: true, pingSeconds: 1000, closedSecond: 120, reason: ReasonSlowConsumer},
+		"not interleaved": {pingSeconds: 1000, closedSecond: 5, reason: ReasonSlowConsumer},
 	} {
 		c, _ := stuck(t, 256<<10)
 		if tc.isInterleaved {
@@ -317,13 +318,13 @@ func TestWriteDeadline_FramesBridgeAStall(t *testing.T) {
 		for !c.isClosing() && second < 1000 {
 			second++
 			c.srv.clock.skip(time.Second + time.Microsecond) // just past a deadline
-			if second%2 == 0 && second <= tc.pingSeconds {
+			if second%20 == 0 && second <= tc.pingSeconds {  // the libraries' keepalive
 				c.dispatchInputByDialect(wire.AppendPing(nil, wire.AppendUint(nil, 1)))
 			}
 			c.srv.enforceDeadlines(c, c.srv.clock.now())
 		}
-		if second != tc.closedSecond || c.closeInfo.reason != ReasonSlowConsumer {
-			t.Errorf("%s: closed after %d s, want as a slow consumer after %d s", name, second, tc.closedSecond)
+		if second != tc.closedSecond || c.closeInfo.reason != tc.reason {
+			t.Errorf("%s: closed as %v after %d s, want %v after %d s", name, c.closeInfo.reason, second, tc.reason, tc.closedSecond)
 		}
 	}
 }

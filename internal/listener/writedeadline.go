@@ -8,7 +8,8 @@ const (
 	// also asks it for the acknowledged bytes, so many times in each WriteTimeout.
 	progressChecks = 20
 	// A slow reader, such as a proxy in front of a phone, reopens its TCP window only after it has emptied much of its buffer. At 4 KB a
-	// second the node then sees no progress for half a minute or more. So a client that keeps sending frames may take so many WriteTimeouts.
+	// second the node then sees no progress for half a minute or more. So an interleaved socket may stall for so many WriteTimeouts.
+	// Meanwhile the idle timeout finds a dead client. On other sockets the kernel's send buffer bridges a stall.
 	maxStallTimeouts = 24
 )
 
@@ -28,15 +29,13 @@ func (c *Conn) startWriteDeadline() {
 	c.srv.clock.scheduleCheck(c, now+c.srv.opt.progressCheckInterval())
 }
 
-// writeDeadline returns when the client must have made progress. Its frames extend that only after Interleave, because otherwise the
-// kernel's send buffer bridges a stall. c.mu is held.
+// writeDeadline returns when the client must have made progress. c.mu is held.
 func (c *Conn) writeDeadline() int64 {
 	deadline := c.sendQueue.progress.deadline
 	if !c.isInterleaved {
 		return deadline
 	}
-	timeout := int64(c.srv.opt.WriteTimeout)
-	return min(max(deadline, c.lastFrameAt.Load()+timeout), deadline+(maxStallTimeouts-1)*timeout)
+	return deadline + (maxStallTimeouts-1)*int64(c.srv.opt.WriteTimeout)
 }
 
 // enforceWriteDeadline closes the connection if its client has made no progress in time. Otherwise it returns when to check again, or 0 if
