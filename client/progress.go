@@ -46,21 +46,7 @@ func (c *Client) noteBytes(l *link) {
 	now := time.Now()
 	l.hasPinged = false
 	l.restartSilence(now)
-	quiet := now.Sub(l.wroteAt)
-	if !l.isWriting && (quiet > l.heartbeat*4/3 || quiet > viewPingInterval && c.expectsViewParts()) {
+	if !l.isWriting && now.Sub(l.wroteAt) > l.heartbeat*4/3 {
 		c.sendPing(l)
 	}
-}
-
-// viewPingInterval is the time between two PINGs while a view arrives. Behind a proxy, the server cannot see that the client reads.
-const viewPingInterval = 2500 * time.Millisecond
-
-// expectsViewParts reports whether parts of a view are on their way. The caller holds the mutex.
-func (c *Client) expectsViewParts() bool {
-	for _, r := range c.rooms {
-		if r.viewWaiters > 0 || r.mirror.PendingChunks() > 0 {
-			return true
-		}
-	}
-	return false
 }

@@ -25,7 +25,6 @@ type room struct {
 	viewRequest *Pending      // the last call that requested the room's whole synchronized state
 	viewReady   chan struct{} // closed when mirror has received the whole state, or ending is set
 	viewParts   int           // counts the parts of views that extend the wait for viewReady
-	viewWaiters int           // goroutines that wait for viewReady
 	viewStarts  int           // how often a view has begun since the last join
 }
 

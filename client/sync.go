@@ -50,15 +50,6 @@ const maxViewStarts = 3
 
 // awaitView waits until viewReady is closed.
 func (c *Client) awaitView(ctx context.Context, r *room) error {
-	c.mu.Lock()
-	r.viewWaiters++
-	c.mu.Unlock()
-	defer func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		r.viewWaiters--
-	}()
-
 	var limit deadline
 	for seenParts := -1; ; {
 		c.mu.Lock()

@@ -80,7 +80,6 @@ namespace Gamed {
         const long FirstFrameMs = 2000;    // for a player in play, to open a socket, and again for its first frame; doubles after a timeout
         const long StallMs = 1000;         // a longer gap between two Polls means that the app has blocked, or was suspended …
         const long GraceMs = 250;          // … and then the socket gets so much time to deliver what waits in it
-        const long ViewPingMs = 2500;      // between two PINGs while a view arrives: behind a proxy the server cannot see that we read
         const long StableMs = 5000;        // a connection that lived so long was a good one: the next reconnect starts without a pause
         const long MaxPauseMs = 5000;      // the longest pause between two attempts
         const long JumpMs = 1000;          // if the machine's clock jumps by more, the device may have slept
@@ -699,7 +698,6 @@ namespace Gamed {
             wallClock = WallClock;
             long overdue = link.Pulse > 0 ? Now - link.Received - link.Pulse : 0;
             long pongLimit = overdue > PulseLimitMs ? PulsePongMs : isWaiting ? PatienceMs : link.Heartbeat;
-            if (Now - link.Wrote > ViewPingMs && ExpectsParts()) SendPing();
             if (link.Silence != null) {
                 if (Now - link.Received > 2 * link.Heartbeat) Drop(link, link.Silence);
             } else if (link.Pinged == 0) {
@@ -712,19 +710,8 @@ namespace Gamed {
             }
         }
 
-        bool ExpectsParts() {
-            foreach (var room in rooms.Values) {
-                if (room.Mirror.IsPartial) return true;
-            }
-            return joins.Count > 0;
-        }
-
         void Ping() {
             link.Pinged = Now;
-            SendPing();
-        }
-
-        void SendPing() {
             pace.Charge();
             Send(Kind.Ping, Now);
         }
@@ -1085,7 +1072,6 @@ namespace Gamed {
         long version = -1;
 
         public Map View { get; private set; }
-        public bool IsPartial => parts.Count > 0;
 
         public bool Fits(Map push) {
             if (push.Int("part") > 0) {

@@ -27,7 +27,6 @@ const MAX_PAUSE_MS = 5000; // the longest pause between two attempts
 const TICK_MS = 250; // how often deadlines are checked
 const STALL_MS = 1000; // a longer gap between two ticks means that the app has blocked, or the device has slept
 const KEEPALIVE = 4 / 3; // after so many heartbeats without a frame of its own the client pings: the server's PING may be queued
-const VIEW_PING_MS = 2500; // between two PINGs while a view arrives: behind a proxy the server cannot see that the client reads
 const MAX_VIEW_STARTS = 3; // a view that has begun more often no longer extends its join, which would otherwise never end
 const SLOW_PONG_MS = 300; // a PONG that takes longer may have waited for the app, not for the network
 const HELLO_BYTES = 15000; // for the token and the offsets; the server takes 16 KiB
@@ -497,7 +496,6 @@ export class Client {
   _watchSilence(link) {
     const isWaiting = !(link.pulse > 0) && this._calls.some((call) => call.isSent); // a promise decides alone
     const overdue = link.pulse > 0 ? now() - link.received - link.pulse : 0;
-    if (now() - link.wrote > VIEW_PING_MS && [...this._rooms.values()].some((room) => room._expectsParts())) this._sendPing();
     const hasBrokenPromise = overdue > PULSE_LIMIT_MS && now() - link.pinged > PULSE_PONG_MS;
     if (link.silence) {
       if (now() - link.received > 2 * link.heartbeat) this._reconnect(link, link.silence);
@@ -513,10 +511,6 @@ export class Client {
 
   _ping() {
     this._link.pinged = now();
-    this._sendPing();
-  }
-
-  _sendPing() {
     this._pace.charge();
     this._send([PING, Math.round(now())]);
   }
@@ -907,10 +901,6 @@ export class Room {
     this._viewCredit = 0;
   }
 
-  _expectsParts() {
-    return this._waits.length > 0 || this._mirror.isPartial();
-  }
-
   _expireWaits() {
     if (!this._waits.length || this._viewDeadline > now()) return;
     this._endWaits(new GamedError("timeout", `the state of ${this.topic} did not come`));
@@ -973,10 +963,6 @@ class Mirror {
     this._version = null;
     this._parts = []; // the pushes of a sync whose last part has not come yet
     this._copies = new Set(); // the objects that the current sync has made; the app has not seen them, so they may be changed
-  }
-
-  isPartial() {
-    return this._parts.length > 0;
   }
 
   fits({ from, to, part }) {

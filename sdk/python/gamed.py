@@ -40,7 +40,6 @@ MAX_PAUSE = 5.0  # the longest pause between two attempts
 TICK = 0.25  # how often deadlines are checked
 STALL = 1.0  # a longer gap between two ticks means that the app has blocked, or the device has slept
 KEEPALIVE = 4 / 3  # after so many heartbeats without a frame of its own the client pings: the server's PING may be queued
-VIEW_PING = 2.5  # between two PINGs while a view arrives: behind a proxy the server cannot see that the client reads
 MAX_VIEW_STARTS = 3  # a view that has begun more often no longer extends its join, which would otherwise never end
 ATTEMPT_DELAY = 0.25  # the head start of each IP address of a name over the next (Happy Eyeballs, RFC 8305)
 SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
@@ -519,8 +518,6 @@ class Client:
         is_waiting = link.pulse <= 0 and any(call.is_sent for call in self._calls)  # a promise decides alone
         overdue = _now() - link.received - link.pulse if link.pulse > 0 else 0
         pong_limit = PULSE_PONG if overdue > PULSE_LIMIT else PATIENCE if is_waiting else link.heartbeat
-        if _now() - link.wrote > VIEW_PING and any(room._expects_parts() for room in self._rooms.values()):
-            self._send_ping()
         if link.silence:
             if _now() - link.received > 2 * link.heartbeat:
                 self._reconnect(link, link.silence)
@@ -534,9 +531,6 @@ class Client:
 
     def _ping(self):
         self._link.pinged = _now()
-        self._send_ping()
-
-    def _send_ping(self):
         self._pace.charge()
         self._send([PING, int(_now() * 1000)])
 
@@ -930,9 +924,6 @@ class Room:
         if self._view_starts <= MAX_VIEW_STARTS:
             self._view_deadline, self._view_credit = _now() + self._client._timeout, 0
 
-    def _expects_parts(self):
-        return bool(self._waits) or self._mirror.is_partial()
-
     def _expire_waits(self):
         if self._waits and self._view_deadline <= _now():
             self._wake_waits(GamedError("timeout", f"the state of {self.topic} did not come"))
@@ -954,9 +945,6 @@ class _Mirror:
     def __init__(self):
         self.view = self._version = None
         self._parts = []  # the pushes of a sync whose last part has not come yet
-
-    def is_partial(self):
-        return bool(self._parts)
 
     def fits(self, push):
         if push.get("part"):
