@@ -43,6 +43,7 @@ type conn struct {
 
 	frames chan []any    // frames from the client; closed with the connection
 	hung   atomic.Bool   // a hung server reads, but never replies
+	pings  atomic.Int64  // how many the client has sent
 	lost   atomic.Uint64 // calls up to this ref belong to a lost session
 
 	writing sync.Mutex // the script and the automatic replies both write
@@ -177,6 +178,7 @@ func (c *conn) automatic(frame []any) (done bool, err error) {
 
 	switch kind := fmt.Sprint(frame[0]); {
 	case kind == kindPing && len(frame) > 1:
+		c.pings.Add(1)
 		return true, c.send([]any{7, frame[1], time.Now().Add(serverAhead).UnixMilli()})
 	case kind == kindCall && len(frame) > 1:
 		ref, ok := frame[1].(json.Number)

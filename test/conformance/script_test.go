@@ -31,7 +31,7 @@ var verbs = map[string]bool{
 	"C": true, "S": true, "welcome": true, // frames
 	// what the network does
 	"at": true, "cut": false, "end": false, "part": true, "drip": true, "garbage": false, "hang": false, "quiet": true,
-	"refuse": false,
+	"refuse": false, "stream": true,
 	"within": true, // the timeout of the next step
 }
 

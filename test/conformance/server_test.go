@@ -171,6 +171,8 @@ func (p *play) step(ctx context.Context, s Step) error {
 		return p.conn.raw.Close() // without a reset, so that the half frame arrives
 	case "drip": // several frames, byte by byte
 		return p.drip(p.names.fill(s.Arg).([]any))
+	case "stream":
+		return p.stream(ctx, s.Arg)
 	case "garbage":
 		return p.conn.write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
 	case "many":
@@ -322,6 +324,22 @@ func (p *play) drip(frames []any) error {
 			return err
 		}
 		all = all[n:]
+	}
+	return nil
+}
+
+// stream repeats a frame until the client has sent three PINGs. The server is never silent, and the clock needs at most two.
+func (p *play) stream(ctx context.Context, frame any) error {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+
+	for want := p.conn.pings.Load() + 3; p.conn.pings.Load() < want; <-tick.C {
+		if ctx.Err() != nil {
+			return errors.New("timed out waiting for the client's PINGs")
+		}
+		if err := p.conn.send(frame); err != nil {
+			return err
+		}
 	}
 	return nil
 }
