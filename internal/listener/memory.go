@@ -108,7 +108,11 @@ func (c *Conn) countAndLimitBuffers(census *budget.Census) {
 
 	address := c.RemoteAddr().Addr()
 	memory := c.srv.opt.Memory
-	if bytes > smallBufferBytes && memory.OwnLevel() >= budget.Short && memory.Refuses(address, bytes) {
+	level := memory.OwnLevel()
+	if c.isInterleaved { // a room on any node may hold a view for this socket
+		level = memory.Level()
+	}
+	if bytes > smallBufferBytes && level >= budget.Short && memory.Refuses(address, bytes) {
 		c.abortToSaveMemory()
 	}
 	if c.tls != nil {

@@ -2,6 +2,7 @@ package listener
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -9,6 +10,31 @@ import (
 	"gamed/internal/testkit"
 	"gamed/internal/wire"
 )
+
+// The room that holds the view may be on another node than the socket.
+func TestSendQueue_LargeAddressIsClosedForAnotherNode(t *testing.T) {
+	for _, isLarge := range []bool{false, true} {
+		c, _ := stuck(t, 256<<10)
+		c.Interleave()
+		c.Send(pushTo("world:a", 0, maxBytesAhead))
+
+		memory := budget.New(1 << 30)
+		c.srv.opt.Memory = memory
+		memory.SetPeerUsage("owner", budget.Usage{Limit: 1 << 30, Used: 700 << 20})
+		hoarder := netip.MustParseAddr("192.0.2.66")
+		if isLarge {
+			hoarder = c.RemoteAddr().Addr()
+		}
+		var census budget.Census
+		census.AddPlayer(hoarder, 600<<20)
+		memory.SetCensus(&census)
+
+		c.countAndLimitBuffers(new(budget.Census))
+		if c.isClosing() != isLarge {
+			t.Errorf("isClosing = %t, want %t: only for the large address", c.isClosing(), isLarge)
+		}
+	}
+}
 
 // Each socket stays far below its own limit, but together they would pass the budget.
 func TestSendQueue_SharesMemoryBudget(t *testing.T) {

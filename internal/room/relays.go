@@ -180,6 +180,7 @@ func (r *Entity) detachSocketFromStream(m *member) {
 		return
 	}
 	m.isAttached = false
+	m.view = nil
 	m.transfer = nil
 	m.unconfirmed = unconfirmedPushes{} // a resume sends all that a repair would
 	r.socketsByGateway.Put(m.node, r.socketsByGateway.Get(m.node)-1)

@@ -138,6 +138,7 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 			if m.isAttached && m.node == n {
 				r.awaitMemberOfLostGateway(w, m)
 				m.isAttached = false
+				m.view = nil
 				m.transfer = nil
 				m.conn = 0
 				m.detachPoint = r.stream.DetachPoint()

@@ -2,7 +2,6 @@ package room
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/wire"
 	"gamed/internal/wire/delta"
-	"gamed/protocol"
 )
 
 // In one piece, a large view would overflow a socket's send queue. So the room sends it in steps, and asks the member's relay for a receipt
@@ -142,7 +140,6 @@ func (r *Entity) continueTransfers(now time.Time, account *relayAccount, receipt
 
 	var positions []transferPosition
 	ready := map[transferPosition][]*member{}
-	var slow []*viewTransfer
 	slices.Sort(receipt.Behind)
 	for _, t := range account.transfers {
 		_, isBehind := slices.BinarySearch(receipt.Behind, t.member.name)
@@ -151,7 +148,6 @@ func (r *Entity) continueTransfers(now time.Time, account *relayAccount, receipt
 		case t.ref > receipt.Asked || t.member.needsRepair:
 			account.pollAfter(now, transferStepInterval)
 		case isBehind:
-			slow = append(slow, t)
 			account.pollAfter(now, t.pollDelay(now))
 		default:
 			if ready[t.transferPosition] == nil {
@@ -171,29 +167,10 @@ func (r *Entity) continueTransfers(now time.Time, account *relayAccount, receipt
 			account.pollAfter(now, transferStepInterval)
 		}
 	}
-	if len(slow) > 0 && r.deps.Memory.OwnLevel() >= budget.Short {
-		r.abortLargestTransfers(slow)
-		account.pollAfter(now, transferStepInterval)
-	}
 }
 
-// abortLargestTransfers closes the sockets of the slow members who hold the largest diff in this room and on this relay. Their clients
-// resume, and start again.
-func (r *Entity) abortLargestTransfers(slow []*viewTransfer) {
-	largest := slices.MaxFunc(slow, func(a, b *viewTransfer) int { return cmp.Compare(a.diff.heldBytes(), b.diff.heldBytes()) }).diff
-	goaway := wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeSlowConsumer, RetryMS: 1000,
-		Reason: "the node is short of memory, and the client reads too slowly"})
-	for _, t := range slow {
-		if m := t.member; t.diff.current == largest.current {
-			m.transfer = nil
-			m.view = nil
-			r.deps.Memory.CountRefusal()
-			r.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, goaway)))
-		}
-	}
-}
-
-// countTransfers divides the memory of each diff among the members who still need it.
+// countTransfers divides the memory of each diff among the members who still need it. When memory is short, the gateways close the slow
+// sockets of the addresses that hold most.
 func (r *Entity) countTransfers(census *budget.Census) {
 	readers := map[*delta.View]int{}
 	for t := range r.transfers {

@@ -1,7 +1,6 @@
 package room
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"gamed/game"
 	"gamed/internal/base/budget"
 	"gamed/internal/base/pending"
+	"gamed/internal/entity"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -128,7 +128,7 @@ func TestTransfer_KeepsItsPaceWithoutBacklog(t *testing.T) {
 	})
 }
 
-func TestTransfer_SlowMemberIsClosedWhenMemoryIsShort(t *testing.T) {
+func TestTransfer_IsChargedToItsMember(t *testing.T) {
 	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
 		p.behind = []string{"ann"}
 		p.call("ann", "join")
@@ -140,11 +140,35 @@ func TestTransfer_SlowMemberIsClosedWhenMemoryIsShort(t *testing.T) {
 			}
 		})
 
+		p.home(func(_ *shard.Worker, r *Entity) {
+			ann := r.members.byName["ann"]
+			r.detachSocketFromStream(ann)
+			if ann.view != nil || ann.transfer != nil {
+				t.Error("a member without a socket retains its view")
+			}
+		})
+	})
+}
+
+// The room cannot tell whose fault the shortage is, so it closes nobody. The gateways do that, by address.
+func TestTransfer_OnlyNewViewsWaitForMemory(t *testing.T) {
+	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
+		p.behind = []string{"ann"}
+		p.call("ann", "join")
+		p.deps.Memory.SetUsed(720 << 20)
 		p.call("bob", "join")
-		p.deps.Memory.SetUsed(700 << 20)
 		p.runFor(time.Second)
-		if !slices.Equal(slices.Compact(p.closed), []uint64{connOf("ann")}) || p.tickOf("bob") != 0 {
-			t.Errorf("closed connections = %v, bob's tick = %d, want only ann's, and 0", p.closed, p.tickOf("bob"))
+		p.behind = nil
+		p.runFor(2 * time.Second)
+		p.call("ann", "step")
+		if len(p.closed) > 0 || p.tickOf("ann") != 1 || p.bytes["bob"] > 0 {
+			t.Fatalf("closed = %v, ann has tick %d and bob %d bytes, want none, 1 and 0", p.closed, p.tickOf("ann"), p.bytes["bob"])
+		}
+
+		p.deps.Memory.SetUsed(0)
+		p.runFor(entity.RetryEvery + time.Second)
+		if got := p.tickOf("bob"); got != 1 {
+			t.Errorf("bob has tick %d when there is memory again, want 1", got)
 		}
 	})
 }

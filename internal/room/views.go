@@ -22,6 +22,7 @@ import (
 type viewSync struct {
 	isSynced     bool          // the game synchronizes its state to clients with game.Sync
 	hasChanged   bool          // the view of any member may have changed
+	awaitsMemory bool          // a large view was not sent, because the memory budget had no headroom
 	needFullView []*member     // their views were forgotten
 	needState    []*member     // they may have missed a push outside the stream, and get "state"
 	interval     time.Duration // the shortest time between two ticks that send the synchronized state
@@ -86,6 +87,12 @@ func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Reply {
 // sendDueViews sends everything that is due. If the game fails to compute a view, the members keep the old one until the next change.
 func (r *Entity) sendDueViews(w *shard.Worker) {
 	v := &r.views
+	if v.awaitsMemory && r.deps.Memory.HasHeadroom() {
+		v.awaitsMemory = false
+		v.hasChanged = true
+	}
+	defer r.scheduleRetryOfViews(w)
+
 	isDue := v.hasChanged || len(v.needFullView)+len(v.needState) > 0
 	if !isDue {
 		return
@@ -136,6 +143,12 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 	}
 }
 
+func (r *Entity) scheduleRetryOfViews(w *shard.Worker) {
+	if r.views.awaitsMemory {
+		w.WakeAt(w.Now().Add(entity.RetryEvery))
+	}
+}
+
 // sendStatePush sends the push "state", with the same content as a reply to join, to a member who may have missed a targeted
 // push. After a resume it follows the replayed pushes.
 func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
@@ -157,6 +170,16 @@ func (r *Entity) reportViewError(w *shard.Worker, err error) {
 // viewChange is a member's view before and after. Members with the same change share its pushes.
 type viewChange struct{ old, current *delta.View }
 
+// reserveMemory reports whether the room may hold a view that has grown by a step or more. The view stays in memory with its members, and
+// its pushes until the slowest has read them. A census would come too late: a few joins can take megabytes each.
+func (r *Entity) reserveMemory(change viewChange) bool {
+	growth := len(change.current.Bytes)
+	if change.old != nil {
+		growth -= len(change.old.Bytes)
+	}
+	return growth < transferStepBytes || r.deps.Memory.TryGrow(growth)
+}
+
 // sendViewDiffs sends the members the differences to their views. computeView writes a member's view to Local.view.
 func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView func(*member) part.Scope) {
 	var common *delta.View
@@ -166,6 +189,9 @@ func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView f
 	changes := make([]viewChange, 0, 8) // the keys of receivers, in the order of the members
 	for _, m := range members {
 		if m == nil || !m.isAttached || m.transfer != nil {
+			continue
+		}
+		if m.view == nil && r.views.awaitsMemory {
 			continue
 		}
 
@@ -193,6 +219,10 @@ func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView f
 
 		change := viewChange{old: m.view, current: current}
 		if receivers[change] == nil {
+			if !r.reserveMemory(change) {
+				r.views.awaitsMemory = true
+				continue
+			}
 			changes = append(changes, change)
 		}
 		receivers[change] = append(receivers[change], m)

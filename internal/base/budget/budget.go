@@ -167,7 +167,7 @@ func (b *Budget) TryGrow(bytes int) bool {
 	}
 
 	cost := copiesOfAChange * int64(bytes)
-	if min(b.headroom.Load(), b.peerHeadroom.Load()) <= 0 { // one change may overdraw the headroom, or large states would starve
+	if !b.HasHeadroom() { // one change may overdraw the headroom, or large states would starve
 		b.CountRefusal()
 		return false
 	}
@@ -175,6 +175,11 @@ func (b *Budget) TryGrow(bytes int) bool {
 	b.headroom.Add(-cost)
 	b.peerHeadroom.Add(-cost)
 	return true
+}
+
+// HasHeadroom reports whether TryGrow would allow a large change now.
+func (b *Budget) HasHeadroom() bool {
+	return b == nil || min(b.headroom.Load(), b.peerHeadroom.Load()) > 0
 }
 
 // Size limits for one entity's state, as fractions of the smallest node's memory limit. Replicating or persisting a whole state takes about
