@@ -3,13 +3,10 @@
 package hostile
 
 import (
-	"context"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -17,34 +14,9 @@ import (
 	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/internal/testkit/slowlink"
 	"gamed/internal/testkit/tier"
 )
-
-// throttled is a connection that reads 512 kbit/s.
-type throttled struct {
-	net.Conn
-	due time.Time
-}
-
-func (c *throttled) Read(b []byte) (int, error) {
-	const perByte, jitter = time.Second / 64_000, 20 * time.Millisecond
-	n, err := c.Conn.Read(b[:min(len(b), 1000)])
-	if earliest := time.Now().Add(-jitter); c.due.Before(earliest) {
-		c.due = earliest
-	}
-	c.due = c.due.Add(time.Duration(n) * perByte)
-	time.Sleep(time.Until(c.due))
-	return n, err
-}
-
-// dialThrottled gives the socket a small buffer, which stands for the queue of a slow link.
-func dialThrottled(ctx context.Context, addr string) (net.Conn, error) {
-	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
-		return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 8<<10) })
-	}}
-	conn, err := dialer.DialContext(ctx, "tcp", addr)
-	return &throttled{Conn: conn}, err
-}
 
 // TestChatFlood_BesideShow: one member sends as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
 // player must get each question at most a second after a fast one, and must win.
@@ -95,7 +67,7 @@ func TestChatFlood_BesideShow(t *testing.T) {
 
 	flooder := login(client.Options{Name: "flooder"}, chat)
 	fast := login(client.Options{Name: "fast"}, chat, show)
-	slow := login(client.Options{Name: "slow", Dialer: dialThrottled}, chat, show)
+	slow := login(client.Options{Name: "slow", Dialer: slowlink.Dialer(64_000)}, chat, show)
 	stop := every(t, time.Second/55, func() bool {
 		_, err := flooder.Call(ctx, chat, "say", part.NewMap().Text("text", strings.Repeat("x", 2000)))
 		return err == nil

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,12 +20,12 @@ import (
 	"gamed/internal/wire"
 )
 
-// hoardVariable is an environment variable. With it this test binary runs as gamed, with all games and one that limits nothing.
+// hoardVariable is an environment variable. With it this test binary runs as gamed, with all games and two that limit nothing.
 const hoardVariable = "HOSTILE_HOARD"
 
 func serveHoard() {
 	if os.Getenv(hoardVariable) != "" {
-		os.Exit(cli.Program{Games: catalog.Of(games.With(hoardGame())...)}.Main(os.Args[1:]))
+		os.Exit(cli.Program{Games: catalog.Of(games.With(hoardGame(), vistas)...)}.Main(os.Args[1:]))
 	}
 }
 
@@ -81,6 +82,12 @@ func hoardGame() game.Game {
 			}, game.Anyone),
 		)}
 }
+
+type vista struct{ Tiles []string }
+
+// vistas has rooms without state, whose view has about 1 MB. So only their views take memory.
+var vistas = game.Game{Name: "vista", Guests: []string{"*"}, Room: game.RoomOf(
+	game.Sync(func(game.None, *game.RoomContext) vista { return vista{Tiles: slices.Repeat([]string{longLine}, 500)} }))}
 
 // hoardCommand returns the command of a node with hoardGame.
 func hoardCommand() *exec.Cmd {

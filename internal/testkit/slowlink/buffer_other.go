@@ -1,0 +1,7 @@
+//go:build !linux
+
+package slowlink
+
+import "syscall"
+
+func shrinkReadBuffer(string, string, syscall.RawConn) error { return nil }
