@@ -1,8 +1,10 @@
 // Command server is a studio's program that the tests compile with both releases, so it may use only the predecessor's API.
-// It adds the game "alarm", because no built-in game sets a timer in a player part.
+// It adds the game "alarm", because no built-in game sets a timer in a player part, and "world" for large views.
 package main
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"gamed"
@@ -42,6 +44,17 @@ var rings = game.Game{
 	),
 }
 
+type world struct{ Tiles []string }
+
+// worlds has views of any size.
+var worlds = game.Game{Name: "world", Room: game.RoomOf(
+	game.On("resize", func(w *world, _ *game.RoomContext, in struct{ Tiles int }) (game.None, error) {
+		w.Tiles = slices.Repeat([]string{strings.Repeat("x", 15_000)}, in.Tiles)
+		return game.None{}, nil
+	}),
+	game.Sync(func(w world, _ *game.RoomContext) world { return w }),
+)}
+
 func main() {
-	gamed.MainWith(gamed.Options{Games: games.With(alarm, rings), Extensions: []gamed.Extension{show.New(show.Options{})}})
+	gamed.MainWith(gamed.Options{Games: games.With(alarm, rings, worlds), Extensions: []gamed.Extension{show.New(show.Options{})}})
 }
