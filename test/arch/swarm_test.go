@@ -11,7 +11,7 @@ import (
 
 // These parts of the game API are neither effects nor hooks that one version of a game can trigger.
 var notInSwarm = []string{"CountedTime", "Encode", "IsNotFound", "IsReceiverErased", "Refuse", "Upgrade",
-	"Event", "Island", "Ranking", "Refusal", "Role", "Uncounted"}
+	"Event", "Island", "Payload", "Ranking", "Refusal", "Role", "Uncounted"}
 
 // TestSwarm_UsesWholeGameAPI keeps the simulator's game complete.
 func TestSwarm_UsesWholeGameAPI(t *testing.T) {
