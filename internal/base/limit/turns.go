@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/netip"
 	"sync"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // Turns bounds how many requests of one address are in progress. Put it in front of a queue that all addresses share, so that one of them
@@ -16,7 +18,7 @@ type Turns struct {
 }
 
 type addrTurns struct {
-	taken    chan struct{}
+	taken    *semaphore.Weighted
 	requests int // in progress or waiting
 }
 
@@ -31,13 +33,11 @@ func (t *Turns) Do(ctx context.Context, addr netip.Addr, f func() error) error {
 	turns := t.addRequests(key, 1)
 	defer t.addRequests(key, -1)
 
-	select {
-	case turns.taken <- struct{}{}:
-		defer func() { <-turns.taken }()
-		return f()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := turns.taken.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer turns.taken.Release(1)
+	return f()
 }
 
 // addRequests changes the number of an address's requests, and forgets an address that has none.
@@ -47,7 +47,7 @@ func (t *Turns) addRequests(key netip.Addr, n int) *addrTurns {
 
 	turns := t.byAddr[key]
 	if turns == nil {
-		turns = &addrTurns{taken: make(chan struct{}, t.perAddr)}
+		turns = &addrTurns{taken: semaphore.NewWeighted(int64(t.perAddr))}
 		t.byAddr[key] = turns
 	}
 	turns.requests += n
