@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ type cheater struct {
 	period     int  // average number of steps between tricks
 	isRestless bool // it keeps changing its nickname
 	sockets    []*conn
+	abandoned  []*conn // it neither reads nor closes these
 	session    string
 	ref        uint64
 	repeat     []byte // the call that it retries after each "unavailable"
@@ -60,6 +62,7 @@ var tricks = []func(*cheater){
 	func(c *cheater) { // it stops reading, and never closes
 		c.send(c.randomCall(c.nextRef()))
 		c.sockets[0].isBlocked = true
+		c.abandoned = append(c.abandoned, c.sockets...)
 		c.sockets = nil
 	},
 	func(c *cheater) {
@@ -78,6 +81,8 @@ func (s *liveShow) addCheater(name, topic string) {
 
 func (c *cheater) act() {
 	if c.show.isOver {
+		c.sockets = slices.DeleteFunc(c.sockets, endIfClosed)
+		c.abandoned = slices.DeleteFunc(c.abandoned, endIfClosed)
 		return
 	}
 	if len(c.sockets) == 0 || c.sockets[0].closed.Load() || !c.sockets[0].node.runs() {
@@ -95,6 +100,14 @@ func (c *cheater) act() {
 	if c.rnd.IntN(c.period) == 0 {
 		c.tricks[c.rnd.IntN(len(c.tricks))](c)
 	}
+}
+
+// endIfClosed ends a socket that has got GOAWAY. A real listener does so within seconds, whatever the client does.
+func endIfClosed(k *conn) (hasEnded bool) {
+	if k.closed.Load() {
+		k.hangUp()
+	}
+	return k.closed.Load()
 }
 
 func (c *cheater) read(k *conn) {
