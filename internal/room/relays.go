@@ -275,6 +275,7 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 		return
 	}
 
+	r.rollCall.precedeResend(node)
 	r.settlePendingInputs(w)
 	frames, missed := r.stream.Since(afterOffset)
 	from := r.stream.Offset() - uint64(len(frames))

@@ -85,11 +85,23 @@ func (rc *rollCall) sendEmpty(node envelope.NodeID) {
 // its relay must first remove the sockets that the room has dropped. They would get pushes beyond their [stream.DetachPoint], and their
 // clients would lose the replay when they resume.
 func (rc *rollCall) detachDroppedSockets(gateway envelope.NodeID) {
-	isAnyoneSocketless := rc.socketless.IsSet() || rc.absent.IsSet()
-	wasDropped := func(m *member) bool { return m != nil && m.conn == 0 && m.node == gateway }
-	if isAnyoneSocketless && rc.room.socketsByGateway.Get(gateway) == 0 && slices.ContainsFunc(rc.room.members.order, wasDropped) {
+	if rc.room.socketsByGateway.Get(gateway) == 0 && rc.hasDroppedSockets(gateway) {
 		rc.sendEmpty(gateway)
 	}
+}
+
+// precedeResend is called before pushes are resent to a gateway. It asks for them if the stream has returned while there was no link, and
+// then the roll call of detachDroppedSockets was lost too.
+func (rc *rollCall) precedeResend(gateway envelope.NodeID) {
+	if rc.hasDroppedSockets(gateway) {
+		rc.send(func(n envelope.NodeID) bool { return n == gateway })
+	}
+}
+
+func (rc *rollCall) hasDroppedSockets(gateway envelope.NodeID) bool {
+	isAnyoneSocketless := rc.socketless.IsSet() || rc.absent.IsSet()
+	wasDropped := func(m *member) bool { return m != nil && m.conn == 0 && m.node == gateway }
+	return isAnyoneSocketless && slices.ContainsFunc(rc.room.members.order, wasDropped)
 }
 
 // handleUnsent schedules a retry for a page of the member list that was not sent to a node because a queue was full.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -235,6 +236,11 @@ func TestRollCall_PrecedesStreamToReturnedGateway(t *testing.T) {
 				}
 				if got := kinds(resumeOn("cyn", 9)); got != "[attach→far]" {
 					t.Errorf("the second resume sent %s, want only Attach", got)
+				}
+
+				r.Post(*envelope.Pack(key, &stream.Resend{Node: far})) // all that was lost
+				if got := kinds(r.Drain()); !strings.HasPrefix(got, "[roll-call→far") {
+					t.Errorf("Resend caused %s, want a roll call first", got)
 				}
 			})
 		})
