@@ -292,6 +292,9 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		hasGap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
 			sock.conn.expectOwnPush(time.Now())
+			if !g.router.Table().IsCutOff { // the terms of nodes that are cut off have no order
+				frames = sock.own.dropOvertakenPushes(frames, e.FromTerm)
+			}
 			frames, hasGap = sock.own.dropDuplicateAndEarlyPushes(frames)
 		}
 

@@ -12,6 +12,7 @@ import (
 type playerPushStream struct {
 	offset    uint64 // offset of the last push that was written to the client
 	isStarted bool   // WELCOME has said where the stream begins
+	ownerTerm uint64 // of the newest owner that has pushed
 }
 
 // setStartOffsetOnce sets where the stream begins for this connection. Only the first call counts: later ones come from a later owner.
@@ -38,6 +39,20 @@ func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byt
 		return true
 	})
 	return out, hasGap
+}
+
+// dropOvertakenPushes returns the frames without the derived pushes of a former owner, if its successor has pushed already. Those have no
+// offset, so the client would end with the older result. The successor derives them again. An owner of 0.4.0 names no term.
+func (o *playerPushStream) dropOvertakenPushes(frames []byte, ownerTerm uint64) []byte {
+	if ownerTerm == 0 || ownerTerm >= o.ownerTerm {
+		o.ownerTerm = max(o.ownerTerm, ownerTerm)
+		return frames
+	}
+
+	return filterFrames(frames, func(body []byte) bool {
+		p, isPush := wire.ParsePush(body)
+		return isPush && len(p.Topic) == 0 && p.Offset == 0
+	})
 }
 
 // filterFrames returns the frames except those for which shouldDrop is true. It copies them only if there is such a frame.

@@ -81,6 +81,21 @@ func TestOwnStream_NotCopiedWithoutGaps(t *testing.T) {
 	}
 }
 
+func TestOwnStream_DropsOvertakenDerivedPushes(t *testing.T) {
+	numbered := wire.AppendReply(wire.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
+	all := append(wire.AppendPush(nil, "", 0, "verdict", part.EmptyMap), numbered...)
+
+	var o playerPushStream
+	for i, step := range []struct {
+		ownerTerm uint64
+		want      []byte
+	}{{5, all}, {7, all}, {5, numbered}, {0, all}, {6, numbered}, {7, all}} {
+		if got := o.dropOvertakenPushes(all, step.ownerTerm); string(got) != string(step.want) {
+			t.Errorf("step %d, term %d: frames = %q, want %q", i, step.ownerTerm, got, step.want)
+		}
+	}
+}
+
 // ownPush reports whether a frame is a numbered push of the player's own stream, and returns its offset.
 func ownPush(body []byte) (offset uint64, own bool) {
 	p, ok := wire.ParsePush(body)

@@ -296,6 +296,7 @@ func (p *Entity) flagIfHasOwnPushes(out *envelope.Envelope) {
 	if p.local.out.hasOwnPushes {
 		out.Key = p.Key
 		out.Flags = envelope.FlagOwnPushes
+		out.FromTerm = p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].OwnerTerm
 	}
 }
 
