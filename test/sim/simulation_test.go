@@ -255,7 +255,8 @@ func (w *world) isReplaceable(n *node) bool {
 		}
 
 		for _, line := range &t.Assignments {
-			holds := slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == self.ID && s.IsHolder() })
+			// A spare counts too. If its successor was dead before it took over, the spare has the only state.
+			holds := slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == self.ID })
 			if holds && !slices.ContainsFunc(line.Replicas, remains) {
 				return false
 			}
