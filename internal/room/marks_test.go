@@ -19,7 +19,7 @@ func unmarkedReceivers(push sent, replicated state.Sections) (names []string) {
 		return nil
 	}
 
-	nodes := parseNodes(replicated[state.GatewaysSection])
+	nodes, _ := parseNodes(replicated[state.GatewaysSection])
 	for section, record := range replicated {
 		name, isMember := strings.CutPrefix(section, state.MemberPrefix)
 		isAddressed := push.Receivers() == "" || slices.Contains(strings.Fields(push.Receivers()), name)

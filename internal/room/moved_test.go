@@ -62,7 +62,7 @@ func TestMember_KeepsGatewayAcrossMoves(t *testing.T) {
 		defer next.Close()
 
 		via(next, "cid", 1, "join")
-		nodes := parseNodes(next.Copy()[state.GatewaysSection])
+		nodes, _ := parseNodes(next.Copy()[state.GatewaysSection])
 		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
 			t.Errorf("bob's gateway = %q among %d nodes, want gateway-of-bob among at most nodeSlotReuseThreshold", m.node.Name, len(nodes))
 		}

@@ -42,6 +42,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.collector.load(w, sections[state.RoundsSection])
 	r.Load(w, sections)
 
+	hasLostSockets := r.dropSocketsIfSetBack(w)
 	r.rollCall.restartQueries(w.Now(), r.deps.Replica.Router.Table().Has)
 	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset()))) // relays that are behind ask for the rest
 	r.rollCall.send(func(envelope.NodeID) bool { return true })
@@ -50,6 +51,9 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	if r.members.Len() > 0 || r.standing.number != 0 {
 		r.Invoke(w, r.game, part.Handler{Kind: part.OnUpgrade}, func(c *part.Context) { r.game.Room.Upgrade(c) })
+	}
+	if hasLostSockets {
+		r.announceConnections(w)
 	}
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.standing.resend(w)
@@ -97,7 +101,8 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 func (r *Entity) restoreMembers(sections state.Sections) {
 	r.members.resetPerMessageState(nil)
 	list := make([]*member, 0, len(sections))
-	r.members.nodes = parseNodes(sections[state.GatewaysSection]) // unchanged, because the records on the copies refer to indexes in it
+	// The nodes stay in their order, because the records on the copies refer to their indexes.
+	r.members.nodes, r.members.startTerm = parseNodes(sections[state.GatewaysSection])
 
 	for name, b := range sched.Range(sections) {
 		if player, ok := strings.CutPrefix(name, state.MemberPrefix); ok {
@@ -126,9 +131,25 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 // the stream again when they resume. Messages that were in flight to the old owners of partitions are resent.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	r.beginMessage()
-	hasLostSockets := false
+	hasLostSockets := r.dropSocketsExceptOn(w, alive)
+	r.TableChanged(w)
+	r.applyTableToClock(w)
+	if hasLostSockets {
+		r.announceConnections(w)
+	}
+	r.collector.closed.announce(r.clusterTime(w), r)
+	r.rollCall.handleTable(w.Now(), alive)
+	r.standing.resend(w)
+	r.collector.retry(w, true)
+
+	r.finishMessage(w)
+	return false // its members may have moved
+}
+
+// dropSocketsExceptOn forgets the sockets of all gateways that are not kept, and reports whether there were any.
+func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeID) bool) (hasLostSockets bool) {
 	for n := range r.socketsByGateway.Keys() {
-		if alive(n) {
+		if isKept(n) {
 			continue
 		}
 		hasLostSockets = true
@@ -145,17 +166,32 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 			}
 		}
 	}
+	return hasLostSockets
+}
 
-	r.TableChanged(w)
-	r.applyTableToClock(w)
-	if hasLostSockets {
-		r.announceConnections(w)
+func (r *Entity) startTerm() uint64 {
+	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].StartTerm
+}
+
+// dropSocketsIfSetBack makes all members resume if the room's partition has started from the store since they were recorded. The store may
+// lack the last pushes. New pushes then reuse their offsets, and relays and clients would discard them as duplicates.
+func (r *Entity) dropSocketsIfSetBack(w *shard.Worker) (hasLostSockets bool) {
+	if r.members.startTerm == 0 || r.members.startTerm == r.startTerm() {
+		return false
 	}
-	r.collector.closed.announce(r.clusterTime(w), r)
-	r.rollCall.handleTable(w.Now(), alive)
-	r.standing.resend(w)
-	r.collector.retry(w, true)
 
-	r.finishMessage(w)
-	return false // its members may have moved
+	table := r.deps.Replica.Router.Table()
+	for n := range r.socketsByGateway.Keys() {
+		if table.Has(n) {
+			r.rollCall.sendEmpty(n)
+		}
+	}
+
+	hasLostSockets = r.dropSocketsExceptOn(w, func(envelope.NodeID) bool { return false })
+	for _, m := range r.members.order {
+		if table.Has(m.node) { // the next owner sees in its table that the other sockets are gone
+			r.putMemberSection(m)
+		}
+	}
+	return hasLostSockets
 }

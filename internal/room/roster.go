@@ -64,8 +64,9 @@ type roster struct {
 	lastSeq          uint64                    // the largest member.seq so far
 	awaited          int                       // the number of members whose attendance is awaited
 	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
-	nodes []envelope.NodeID
-	size  int // bytes of the members' states
+	nodes     []envelope.NodeID
+	startTerm uint64 // the partition's StartTerm when a member was last recorded; 0: unknown
+	size      int    // bytes of the members' states
 
 	groups smallmap.Map[string, *memberGroup] // the non-empty groups
 

@@ -20,7 +20,8 @@ const (
 )
 
 func (r *Entity) putMemberSection(m *member) {
-	if r.members.addNodeIfNew(m.node) {
+	if r.members.addNodeIfNew(m.node) || r.members.startTerm != r.startTerm() {
+		r.members.startTerm = r.startTerm()
 		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
 		r.local.Change.Put(state.GatewaysSection, r.local.Scratch)
 	}
@@ -54,12 +55,18 @@ func (r *roster) appendEncodedNodes(b []byte) []byte {
 	for _, n := range r.nodes {
 		b = wire.AppendUint(wire.AppendStr(b, n.Name), n.Boot)
 	}
+	if r.startTerm != 0 {
+		b = wire.AppendUint(b, r.startTerm)
+	}
 	return b
 }
 
-// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry.
-func parseNodes(b []byte) (nodes []envelope.NodeID) {
+// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry. 0.4.0 neither writes nor reads startTerm.
+func parseNodes(b []byte) (nodes []envelope.NodeID, startTerm uint64) {
 	for c := wire.NewCursor(b); len(c.Rest()) > 0; {
+		if term, isLast := c.Uint(); isLast {
+			return nodes, term
+		}
 		name, ok1 := c.Text()
 		boot, ok2 := c.Uint()
 		if !ok1 || !ok2 {
@@ -67,7 +74,7 @@ func parseNodes(b []byte) (nodes []envelope.NodeID) {
 		}
 		nodes = append(nodes, envelope.NodeID{Name: string(name), Boot: boot})
 	}
-	return nodes
+	return nodes, 0
 }
 
 // appendEncoded encodes a member in about 35 bytes, so that a room with a million members fits into the largest state that a replica

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
+	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/wire"
 	"gamed/test/sim/swarm"
@@ -261,5 +262,57 @@ func TestSimSocketCheck_FindsReplacedSocket(t *testing.T) {
 		w.run(time.Second, nil)
 		w.checkSockets()
 		w.endFaults()
+	})
+}
+
+// A room starts from a store that lacks its last push, while its listeners' gateway lives. The next push has the same offset.
+func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.games = swarm.Games()
+		w.buildCluster(5, 1, true, "database")
+		owner := w.ownerOf(envelope.RoomKey(namedRoom(0)))
+		copies := owner.core.Router.Table().NodesWithRole(shard.Copy, shard.PartitionOf(envelope.RoomKey(namedRoom(0))))
+		isHolder := func(n *node) bool { return n == owner || slices.Contains(copies, n.id) }
+		survivors := slices.DeleteFunc(slices.Clone(w.slots), isHolder)
+		addMember := func(name string, gateway *node) *phone {
+			p := w.addPhone(w.nameOwnedBy(name, gateway), namedRoom(0), 0)
+			p.connect(gateway)
+			w.callAll("join", nil, p)
+			return p
+		}
+		listeners := []*phone{addMember("online", survivors[0]), addMember("offline", survivors[0])}
+		speaker := addMember("speaker", survivors[1])
+		broadcast := func(id int) {
+			w.callAll(swarm.InBranch.Event(), swarm.Call{ID: id, Verb: "Broadcast", Count: 1}, speaker)
+		}
+		broadcast(1)
+		w.run(2*time.Second, nil)
+
+		w.do("store-down 1")
+		broadcast(2)
+		w.run(100*time.Millisecond, nil)
+		listeners[1].disconnect(time.Hour)
+		isInformed := map[*phone]bool{}
+		for _, p := range listeners {
+			p.onPush = func(push wire.Push) {
+				isInformed[p] = isInformed[p] || string(push.Event) == string(swarm.NotePush) || string(push.Event) == "state"
+			}
+		}
+		for _, n := range w.slots {
+			if isHolder(n) {
+				n.kill(false)
+			}
+		}
+		w.do("mend")
+		w.settle()
+
+		broadcast(3)
+		listeners[1].retryAt = w.now()
+		w.run(5*time.Second, nil)
+		for _, p := range listeners {
+			if !isInformed[p] {
+				w.fail("%s has got neither the new push nor the state", p.name)
+			}
+		}
 	})
 }
