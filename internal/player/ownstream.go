@@ -134,7 +134,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 
 	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(e.Offset)
-	if missed {
+	if missed || !s.detachPoint.Reattach(e.Offset) {
 		p.dismissSocket(w.Now(), &wire.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session"})
 		return
 	}

@@ -68,6 +68,31 @@ func TestNewOwner_SendsMissingPushes(t *testing.T) {
 	})
 }
 
+// The store lacks the last push that the socket got. A new push has its offset before the gateway has replied.
+func TestNewOwner_FromStoreReportsUndonePushes(t *testing.T) {
+	for seen, isUndone := range map[uint64]bool{1: false, 2: true} {
+		run(t, func(t *testing.T, r *rig) {
+			r.hello(1, "")
+			push := func(w *shard.Worker, p *Entity) {
+				p.beginMessage()
+				p.pushToOwnStream("invited", part.EmptyMap)
+				p.dirty |= dirtySession
+				p.finishMessage(w)
+			}
+			r.entity(func(w *shard.Worker, p *Entity) {
+				p.session.startTerm++
+				push(w, p)
+			})
+			next := r.successor(r.Copy())
+			defer next.Close()
+			next.entity(push)
+			if h := next.says(1, seen); (h.goaway != nil) != isUndone {
+				t.Errorf("the socket is at offset %d, and got %+v; want GOAWAY = %v", seen, h, isUndone)
+			}
+		})
+	}
+}
+
 func TestSocket_MustResumeIfNodePresumedDead(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session

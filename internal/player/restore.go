@@ -26,6 +26,9 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	p.restoreSession(now, sections)
+	if p.isSetBack() {
+		p.session.detachPoint = p.ownStream.DetachPoint()
+	}
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 

@@ -81,12 +81,21 @@ func (s *Stream) Load(sections map[string][]byte) {
 
 func pushSectionName(offset uint64) string { return state.PushPrefix + strconv.FormatUint(offset, 10) }
 
-// DetachPoint is the offset that a stream had when a client's gateway node was lost. If that client resumes from a later offset, it has
-// received pushes that a power cut undid, and whose offsets newer pushes reuse. The zero value means that no gateway was lost.
+// DetachPoint is the offset that a stream had when a client's gateway node was lost, or when the stream started from the store. If that
+// client resumes from a later offset, it has received pushes that a power cut undid, and whose offsets newer pushes reuse. The zero value
+// means that neither has happened.
 type DetachPoint struct{ next, undone uint64 }
 
 // DetachPoint returns the detach point of a reader that gets no further push.
 func (s *Stream) DetachPoint() DetachPoint { return DetachPoint{next: s.offset + 1} }
+
+// Reattach reports whether a reader that has stayed connected, and is at offset seen, can continue. If not, it has to resume.
+func (p *DetachPoint) Reattach(seen uint64) bool {
+	if seen < p.next {
+		p.next = 0
+	}
+	return p.next == 0
+}
 
 // IsUndone reports whether a reader that resumes at offset seen has pushes that a power cut undid. The client may miss WELCOME and resume
 // again, so repeated calls with the same seen return the same result.
