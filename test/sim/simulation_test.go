@@ -173,6 +173,9 @@ func (w *world) unsettled() string {
 
 	t := w.slots[0].machine.Table()
 	for _, n := range w.slots {
+		if n.isPaused() {
+			return n.id.Name + " is paused"
+		}
 		isMember := n.machine.Table().Hash() == t.Hash() && len(t.Nodes) == len(w.slots) && t.Has(n.id)
 		if !isMember || n.core.IsDegraded() || n.draining {
 			return n.id.Name + " has a different table, is degraded or is draining: " + n.machine.Status().WhyNotServing

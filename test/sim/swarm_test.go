@@ -14,6 +14,7 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
+	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/test/sim/swarm"
@@ -174,7 +175,9 @@ func (t *tournament) checkIdle(idleRate float64) {
 func (w *world) awaitIdle(idleRate float64) {
 	rate := math.Inf(1)
 	resident := w.keysInMemory()
-	for hops := 0; hops < 8 && !w.failed && (rate > idleRate || len(resident) > 0); hops++ {
+	// Without a store the rooms stay. Their members must be gone too, because a skip stops the play clock of an attended room.
+	isBusy := func() bool { return rate > idleRate || len(resident) > 0 || w.hasMembers() }
+	for hops := 0; hops < 8 && !w.failed && isBusy(); hops++ {
 		w.skip(15 * time.Minute)
 		rate = min(rate, w.messagesPerSecond())
 		current := w.keysInMemory()
@@ -193,6 +196,20 @@ func (w *world) awaitIdle(idleRate float64) {
 	if rate > idleRate {
 		w.fail("%.1f messages per second after everybody has left, and %.1f before they came: %v", rate, idleRate, w.messages)
 	}
+}
+
+func (w *world) hasMembers() (isFound bool) {
+	for _, n := range w.slots {
+		n.core.Workers.Each(func(worker *shard.Worker) {
+			worker.EachEntity(func(_ string, e shard.Entity) bool {
+				r, isRoom := e.(*room.Entity)
+				isFound = isFound || isRoom && len(r.Members()) > 0
+				return !isFound
+			})
+		}, nil)
+	}
+	w.scheduler.runUntilIdle()
+	return isFound
 }
 
 // keysInMemory returns the entities that any node has in memory, as an owner or a copy. It leaves out those that have to stay: all if there
