@@ -90,8 +90,8 @@ func (rc *rollCall) detachDroppedSockets(gateway envelope.NodeID) {
 	}
 }
 
-// precedeResend is called before pushes are resent to a gateway. It asks for them if the stream has returned while there was no link, and
-// then the roll call of detachDroppedSockets was lost too.
+// precedeResend is called before pushes are resent to a gateway. Whatever lost the pushes may also have lost the roll call of
+// detachDroppedSockets, so the relay may still have sockets that must not get them.
 func (rc *rollCall) precedeResend(gateway envelope.NodeID) {
 	if rc.hasDroppedSockets(gateway) {
 		rc.send(func(n envelope.NodeID) bool { return n == gateway })
