@@ -10,6 +10,8 @@ import (
 	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
 // The bounds of a simulated data lane. The defaults are those of package mesh.
@@ -54,6 +56,18 @@ func (w *world) shrinkBounds() {
 		w.memoryLimit = 2 << (20 + w.rnd.IntN(3))
 		w.logf("memory limit = %d", w.memoryLimit)
 	}
+}
+
+// extraCatchUpTime is the time that partitions need to catch up one after the other, as they do if the window of listed keys is tiny.
+func (w *world) extraCatchUpTime() time.Duration {
+	const turn = 200 * time.Millisecond // the listing, the report and the next table
+	isTinyWindow := func(b *knob.Bound) bool {
+		return b.Name == "replica: listed keys of a catch-up" && b.Value() < b.Default
+	}
+	if w.cfg.Store == store.InFiles && slices.ContainsFunc(knob.All(), isTinyWindow) {
+		return shard.Partitions * turn
+	}
+	return 0
 }
 
 func memoryLevelName(level budget.Level) string { return fmt.Sprint("memory: level ", int(level)) }

@@ -156,7 +156,7 @@ func (w *world) settle() {
 	why := ""
 	isSettled := func() bool { why = w.unsettled(); return why == "" }
 	// A relapse can be detected seconds after its fault has ended, so the probation is not known at the start.
-	if !w.run(2*time.Minute, isSettled) && !w.run(w.extraProbation(), isSettled) {
+	if !w.run(2*time.Minute+w.extraCatchUpTime(), isSettled) && !w.run(w.extraProbation(), isSettled) {
 		w.fail("the cluster has not settled two minutes after the last fault: %s", why)
 	}
 	if len(w.slots) >= 3 && w.cfg.Copies != 1 { // while a cluster forms, its first node may acknowledge alone
