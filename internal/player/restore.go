@@ -183,7 +183,9 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 		p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 	}
 	if hasLostSocket {
-		s.detachPoint = p.ownStream.DetachPoint()
+		if s.detachPoint.Next() == 0 { // otherwise the socket has got no push since the session was set back
+			s.detachPoint = p.ownStream.DetachPoint()
+		}
 		s.isDisplaced = true
 		p.markDisconnected(w)
 	}

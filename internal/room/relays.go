@@ -228,6 +228,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
 	m.isAway = false
+	m.isSetBack = false
 	r.markPresent(w, m)
 
 	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join

@@ -189,7 +189,11 @@ func (r *Entity) dropSocketsIfSetBack(w *shard.Worker) (hasLostSockets bool) {
 
 	hasLostSockets = r.dropSocketsExceptOn(w, func(envelope.NodeID) bool { return false })
 	for _, m := range r.members.order {
+		if m.detachPoint.Next() == 0 {
+			m.detachPoint = r.stream.DetachPoint()
+		}
 		if table.Has(m.node) { // the next owner sees in its table that the other sockets are gone
+			m.isSetBack = true
 			r.putMemberSection(m)
 		}
 	}

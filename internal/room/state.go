@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"slices"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
@@ -112,8 +113,11 @@ func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	if flags != 0 {
 		b = wire.AppendUint(b, flags)
 	}
-	if m.group != "" {
+	if m.group != "" || m.isSetBack {
 		b = wire.AppendStr(b, m.group)
+	}
+	if m.isSetBack {
+		b = wire.AppendUint(b, m.detachPoint.Next())
 	}
 	return b
 }
@@ -171,6 +175,9 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 
 	if len(c.Rest()) > 0 {
 		m.group = string(text())
+	}
+	if next, ok := c.Uint(); ok {
+		m.isSetBack, m.detachPoint = true, stream.DetachPointAt(next)
 	}
 	return m, good
 }

@@ -307,6 +307,12 @@ func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
 		w.settle()
 
 		broadcast(3)
+		owner = w.ownerOf(envelope.RoomKey(namedRoom(0)))
+		w.do(fmt.Sprint("move ", owner.slot+1))
+		if !w.run(time.Minute, func() bool { return w.ownerOf(envelope.RoomKey(namedRoom(0))) != owner }) {
+			w.fail("the room has not moved")
+		}
+		w.settle()
 		listeners[1].retryAt = w.now()
 		w.run(5*time.Second, nil)
 		for _, p := range listeners {

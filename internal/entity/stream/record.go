@@ -89,6 +89,12 @@ type DetachPoint struct{ next, undone uint64 }
 // DetachPoint returns the detach point of a reader that gets no further push.
 func (s *Stream) DetachPoint() DetachPoint { return DetachPoint{next: s.offset + 1} }
 
+// DetachPointAt returns the detach point whose [DetachPoint.Next] is next.
+func DetachPointAt(next uint64) DetachPoint { return DetachPoint{next: next} }
+
+// Next returns the first offset that the reader cannot have got from the current stream, or 0 if the reader is not detached.
+func (p *DetachPoint) Next() uint64 { return p.next }
+
 // Reattach reports whether a reader that has stayed connected, and is at offset seen, can continue. If not, it has to resume.
 func (p *DetachPoint) Reattach(seen uint64) bool {
 	if seen < p.next {
