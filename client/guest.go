@@ -12,7 +12,7 @@ import (
 
 const (
 	maxRenewalInterval = 24 * time.Hour
-	renewTimeout       = 2 * time.Second
+	renewTimeout       = 5 * time.Second // up to five round trips of a slow network
 )
 
 type tokenClaims struct {
@@ -49,7 +49,11 @@ func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) s
 	}
 	c.renewalTriedAt.Store(time.Now().Unix())
 
-	ctx, stop := context.WithTimeout(ctx, renewTimeout)
+	timeout := renewTimeout
+	if c.wasInPlay {
+		timeout = firstFrameTimeout
+	}
+	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 
 	fresh, err := c.fetchGuestToken(ctx, addr, token)

@@ -440,7 +440,8 @@ namespace Gamed {
         // Returns the token of a new guest, or a new token for the guest who has the old one.
         async Task<string> FetchGuest(string address, string oldToken = null) {
             var post = Transport.Post(HttpUrl(Url(address), "/guest"), oldToken, "");
-            var response = await scheduler.Await(post, oldToken == null ? ConnectMs : RenewTimeoutMs);
+            long renewalTimeoutMs = wasInPlay ? FirstFrameMs : RenewTimeoutMs;
+            var response = await scheduler.Await(post, oldToken == null ? ConnectMs : renewalTimeoutMs);
             if (response.Status != 200) throw new IOException("POST /guest: " + response.Status + " " + response.Body);
             return Map.Of(new Json(response.Body).Value()).Text("token");
         }
@@ -491,7 +492,7 @@ namespace Gamed {
         }
 
         const long MaxRenewalIntervalSeconds = 86400;
-        const int RenewTimeoutMs = 2000;
+        const long RenewTimeoutMs = 5000; // up to five round trips of a slow network; the rest of ConnectMs is left to open the socket
         long renewalTriedAt; // in Unix seconds
 
         // Renews a guest's token that is old. Each attempt at the first login tries, because the first address may be dead every day.

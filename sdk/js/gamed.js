@@ -11,7 +11,7 @@
 const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
 const MAX_RENEWAL_INTERVAL_MS = 86400000;
-const RENEW_TIMEOUT_MS = 2000;
+const RENEW_TIMEOUT_MS = 5000; // up to five round trips of a slow network; the rest of CONNECT_MS is left to open the socket
 const ACCOUNT_RETRY_MS = 1000; // the pause before a link or an erasure is sent again
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
 const CONNECT_MS = 8000; // to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
@@ -250,7 +250,8 @@ export class Client {
   // Returns the token of a new guest, or a new token for the guest who has the old one.
   async _fetchGuest(address, old) {
     const request = old ? { headers: { Authorization: `Bearer ${old}` } } : {};
-    const { status, text } = await this._post(address, "/guest", request, old ? RENEW_TIMEOUT_MS : CONNECT_MS);
+    const renewalTimeout = this._wasInPlay ? FIRST_FRAME_MS : RENEW_TIMEOUT_MS;
+    const { status, text } = await this._post(address, "/guest", request, old ? renewalTimeout : CONNECT_MS);
     if (status !== 200) throw new Error(`POST /guest: ${status} ${text.slice(0, 200)}`);
     return JSON.parse(text).token;
   }

@@ -48,7 +48,7 @@ WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455
 FORKED_OFFSET = 2**53 - 1  # no stream reaches it, so the server sends the topic's state
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
 MAX_RENEWAL_INTERVAL = 86400  # in seconds
-RENEW_TIMEOUT = 2
+RENEW_TIMEOUT = 5  # up to five round trips of a slow network; the rest of CONNECT is left to open the socket
 ACCOUNT_RETRY = 1.0  # the pause before a link or an erasure is sent again
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
 OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
@@ -330,7 +330,7 @@ class Client:
             return token
         self._renewal_tried_at = time.time()
         try:
-            fresh = await asyncio.wait_for(_fetch_guest(address, self._tls, token), RENEW_TIMEOUT)
+            fresh = await asyncio.wait_for(_fetch_guest(address, self._tls, token), FIRST_FRAME if self._was_in_play else RENEW_TIMEOUT)
             if _claims_of(fresh).get("sub") != _claims_of(token).get("sub"):
                 raise ValueError("the server returned another guest's token")
             return fresh

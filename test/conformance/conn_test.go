@@ -33,6 +33,9 @@ const (
 // serverAhead is how far the server's clock is ahead of the machine's. So a test can see whether a client uses the server's time.
 const serverAhead = time.Hour
 
+// slowRenewal is the time that TCP, TLS and a request take together over a round trip of 700 ms.
+const slowRenewal = 2100 * time.Millisecond
+
 // conn is one connection of a client, in any dialect. Inside the suite all frames are JSON values.
 type conn struct {
 	raw     net.Conn
@@ -77,7 +80,7 @@ func (s *Server) serve(raw net.Conn, address string) {
 }
 
 // admitGuest responds to POST /guest with the tokens "guest 1", "guest 2" and so on. It renews a token by adding "-renewed".
-// If the token ends in ".flaky", the first request fails.
+// If the token ends in ".flaky", the first request fails. If it ends in ".slow", the response takes slowRenewal.
 func (s *Server) admitGuest(c *conn) {
 	r, err := http.ReadRequest(c.reader)
 	if err != nil || r.URL.Path != "/guest" {
@@ -94,12 +97,16 @@ func (s *Server) admitGuest(c *conn) {
 		_, _ = fmt.Fprint(c.raw, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nAccess-Control-Allow-Origin: *\r\n\r\nstore is down")
 		return
 	}
+	if strings.HasSuffix(r.Header.Get("Authorization"), ".slow") {
+		time.Sleep(slowRenewal)
+	}
 
 	body := fmt.Sprintf(`{"player":"ann","token":"guest %d"}`, number)
 	if old, isRenewal := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); isRenewal {
 		body = fmt.Sprintf(`{"player":"ann","token":"%s-renewed"}`, old)
 	}
-	_, _ = fmt.Fprintf(c.raw, "HTTP/1.1 200 OK\r\nAccess-Control-Allow-Origin: *\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	_, _ = fmt.Fprintf(c.raw, "HTTP/1.1 200 OK\r\nConnection: close\r\nAccess-Control-Allow-Origin: *\r\nContent-Length: %d\r\n\r\n%s",
+		len(body), body)
 }
 
 // read reads frames until the connection closes.
