@@ -140,6 +140,9 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	}
 
 	s.offsetQuery.Stop()
+	if s.hasUndonePushes { // Reattach has changed the detach point
+		p.dirty |= dirtySession
+	}
 	p.repeatUnsavedPushes()
 	s.isGatewayInPlay = false // the in-play flag may have been lost too
 	p.bufferOwnPushesForClient(frames)

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -68,29 +69,62 @@ func TestNewOwner_SendsMissingPushes(t *testing.T) {
 	})
 }
 
-// The store lacks the last push that the socket got. A new push has its offset before the gateway has replied.
+// The store lacks the last push that the socket got. A new push has its offset, and the player moves, before the gateway has replied.
 func TestNewOwner_FromStoreReportsUndonePushes(t *testing.T) {
 	for seen, isUndone := range map[uint64]bool{1: false, 2: true} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
-			push := func(w *shard.Worker, p *Entity) {
-				p.beginMessage()
-				p.pushToOwnStream("invited", part.EmptyMap)
-				p.dirty |= dirtySession
-				p.finishMessage(w)
-			}
 			r.entity(func(w *shard.Worker, p *Entity) {
 				p.session.startTerm++
-				push(w, p)
+				invite(w, p)
 			})
-			next := r.successor(r.Copy())
-			defer next.Close()
-			next.entity(push)
-			if h := next.says(1, seen); (h.goaway != nil) != isUndone {
+			first := r.successor(r.Copy())
+			defer first.Close()
+			first.entity(invite)
+			second := first.successor(first.Copy())
+			defer second.Close()
+			if h := second.says(1, seen); (h.goaway != nil) != isUndone {
 				t.Errorf("the socket is at offset %d, and got %+v; want GOAWAY = %v", seen, h, isUndone)
+			}
+			if isUndone {
+				return
+			}
+
+			third := second.successor(second.Copy())
+			defer third.Close()
+			if h := third.says(1, 2); h.goaway != nil {
+				t.Errorf("the socket has got the new push, and after another move %+v; want no GOAWAY", h)
 			}
 		})
 	}
+}
+
+// The client resumes with a push that the store lacks. It misses WELCOME, and the player moves before the client tries again.
+func TestNewOwner_RemembersUndonePushes(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.session.startTerm++
+			invite(w, p)
+		})
+		first := r.successor(r.Copy())
+		defer first.Close()
+		first.entity(invite)
+		first.hello(2, session, wire.Seen{Offset: 2})
+
+		second := first.successor(first.Copy())
+		defer second.Close()
+		if w := second.hello(3, session, wire.Seen{Offset: 2}); !slices.Contains(w.Missed, wire.Missed{Missed: true}) {
+			t.Errorf("WELCOME = %+v, want the own stream to be missed", w)
+		}
+	})
+}
+
+func invite(w *shard.Worker, p *Entity) {
+	p.beginMessage()
+	p.pushToOwnStream("invited", part.EmptyMap)
+	p.dirty |= dirtySession
+	p.finishMessage(w)
 }
 
 func TestSocket_MustResumeIfNodePresumedDead(t *testing.T) {

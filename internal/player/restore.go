@@ -26,9 +26,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	p.restoreSession(now, sections)
-	if p.isSetBack() {
-		p.session.detachPoint = p.ownStream.DetachPoint()
-	}
+	p.detachIfSetBack()
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 
@@ -183,8 +181,8 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 		p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 	}
 	if hasLostSocket {
-		if s.detachPoint.Next() == 0 { // otherwise the socket has got no push since the session was set back
-			s.detachPoint = p.ownStream.DetachPoint()
+		if !s.detachPoint.IsDetached() { // otherwise the socket has got no push since the session was set back
+			s.detachPoint.Detach(&p.ownStream)
 		}
 		s.isDisplaced = true
 		p.markDisconnected(w)

@@ -44,6 +44,7 @@ type session struct {
 	expiresAt        time.Time
 	disconnectedAtMS int64 // when the last socket ended, in Unix milliseconds of the cluster's clock; 0: unknown
 	isDisplaced      bool  // an outage has taken its socket, and no resume has succeeded since
+	hasUndonePushes  bool  // the client may have pushes that a start from the store undid. Only then detachPoint is persisted
 	replies          replyCache
 	openCalls        []openCall
 	history          commandHistory
@@ -296,7 +297,12 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 
 	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(from)
-	if s.detachPoint.IsUndone(from) || missed {
+	isUndone := s.detachPoint.IsUndone(from)
+	if isUndone || s.hasUndonePushes {
+		s.hasUndonePushes = isUndone // the client may miss WELCOME, and the player may move
+		p.dirty |= dirtySession
+	}
+	if isUndone || missed {
 		frames = nil
 		missed = true
 		from = p.ownStream.Offset()

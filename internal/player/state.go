@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
 	"gamed/internal/wire"
@@ -189,7 +190,8 @@ func (s *session) appendEncoded(b []byte) []byte {
 
 	// Each of the remaining values is omitted if it and all later ones are zero.
 	isDisplaced := s.isDisplaced && s.conn == 0
-	needsDisplaced := isDisplaced || s.openedAtMS != 0
+	needsOpenedAt := s.openedAtMS != 0 || s.hasUndonePushes
+	needsDisplaced := isDisplaced || needsOpenedAt
 	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
 	needsIdentity := s.identity != (part.Identity{}) || needsSpectating
@@ -208,8 +210,11 @@ func (s *session) appendEncoded(b []byte) []byte {
 	if needsDisplaced {
 		b = wire.AppendBool(b, isDisplaced)
 	}
-	if s.openedAtMS != 0 {
+	if needsOpenedAt {
 		b = wire.AppendInt(b, s.openedAtMS)
+	}
+	if s.hasUndonePushes {
+		b = s.detachPoint.Append(b)
 	}
 	return b
 }
@@ -270,6 +275,7 @@ func parseSession(b []byte) (*session, bool) {
 	s.identity.Claims = string(claims)
 	s.isDisplaced, _ = c.Bool()
 	s.openedAtMS, _ = c.Int()
+	s.detachPoint, s.hasUndonePushes = stream.ReadDetachPoint(&c)
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 

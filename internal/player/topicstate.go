@@ -56,6 +56,15 @@ func (p *Entity) needsStateAfterSetBack(topic string) bool {
 	return p.findPart(topic) != nil && p.isSetBack()
 }
 
+// detachIfSetBack is called for a restored entity. The detach point is persisted, because the player may move before its client returns.
+func (p *Entity) detachIfSetBack() {
+	if s := p.session; p.isSetBack() && !s.detachPoint.IsDetached() {
+		s.detachPoint.Detach(&p.ownStream)
+		s.hasUndonePushes = true
+		p.dirty |= dirtySession
+	}
+}
+
 // forceResumeIfSetBack is called for a restored entity. If the session may have lost acknowledged calls in a restart from the store, a
 // client whose socket is still open has to resume, to get the state of its topics.
 func (p *Entity) forceResumeIfSetBack(now time.Time) {

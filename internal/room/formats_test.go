@@ -13,7 +13,8 @@ func TestFormats(t *testing.T) {
 	withTerm := roster{nodes: r.nodes, startTerm: 7}
 	m := member{session: "session", node: r.nodes[0], conn: 5, joinOffset: 1, seq: 2, joinRef: 4, attachOffset: 3,
 		isAwayForGame: true, hasMissed: true, group: "red"}
-	setBack := member{session: "session", node: r.nodes[0], isSetBack: true, detachPoint: stream.DetachPointAt(8)}
+	setBack := member{session: "session", node: r.nodes[0], isSetBack: true}
+	setBack.detachPoint.Detach(new(stream.Stream))
 	envelopetest.Golden(t, &storedRounds{}, &socketRange{},
 		envelopetest.Bytes{Name: "member", Encoded: m.appendEncoded(nil, r.nodes)},
 		envelopetest.Bytes{Name: "nodes", Encoded: r.appendEncodedNodes(nil)},

@@ -228,11 +228,13 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
 	m.isAway = false
-	m.isSetBack = false
+	if request.Seen != nil { // the client may miss WELCOME, and resume from the same offset at the room's next owner
+		m.isSetBack = m.detachPoint.IsUndone(*request.Seen)
+	}
 	r.markPresent(w, m)
 
 	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join
-	missed := request.Seen == nil || m.detachPoint.IsUndone(*request.Seen) || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
+	missed := request.Seen == nil || m.isSetBack || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
 	if !missed {
 		from := max(*request.Seen, m.joinOffset)
 		var frames [][]byte

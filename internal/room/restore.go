@@ -162,7 +162,10 @@ func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeI
 				m.view = nil
 				m.transfer = nil
 				m.conn = 0
-				m.detachPoint = r.stream.DetachPoint()
+				m.detachPoint.Detach(&r.stream)
+				if m.isSetBack {
+					r.putMemberSection(m)
+				}
 			}
 		}
 	}
@@ -189,13 +192,11 @@ func (r *Entity) dropSocketsIfSetBack(w *shard.Worker) (hasLostSockets bool) {
 
 	hasLostSockets = r.dropSocketsExceptOn(w, func(envelope.NodeID) bool { return false })
 	for _, m := range r.members.order {
-		if m.detachPoint.Next() == 0 {
-			m.detachPoint = r.stream.DetachPoint()
+		if !m.detachPoint.IsDetached() {
+			m.detachPoint.Detach(&r.stream)
 		}
-		if table.Has(m.node) { // the next owner sees in its table that the other sockets are gone
-			m.isSetBack = true
-			r.putMemberSection(m)
-		}
+		m.isSetBack = true
+		r.putMemberSection(m)
 	}
 	return hasLostSockets
 }

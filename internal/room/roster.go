@@ -33,7 +33,7 @@ type member struct {
 	isAwayForGame   bool   // isAway, as far as the game has been told
 	isNewlyAway     bool   // it has gone away since the last rollCall.queryAbsent
 	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
-	isSetBack       bool   // it has not resumed since the room started from the store. Only then detachPoint is persisted
+	isSetBack       bool   // its client may have pushes that a start from the store undid. Only then detachPoint is persisted
 	attendance      attendance
 	size            int  // bytes of the member's state
 	gotTargetedPush bool // the member was sent a push outside the stream. Such a push is not replayed, so a resume ends with "state"

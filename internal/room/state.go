@@ -117,7 +117,7 @@ func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 		b = wire.AppendStr(b, m.group)
 	}
 	if m.isSetBack {
-		b = wire.AppendUint(b, m.detachPoint.Next())
+		b = m.detachPoint.Append(b)
 	}
 	return b
 }
@@ -176,9 +176,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	if len(c.Rest()) > 0 {
 		m.group = string(text())
 	}
-	if next, ok := c.Uint(); ok {
-		m.isSetBack, m.detachPoint = true, stream.DetachPointAt(next)
-	}
+	m.detachPoint, m.isSetBack = stream.ReadDetachPoint(&c)
 	return m, good
 }
 

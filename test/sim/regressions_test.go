@@ -265,7 +265,7 @@ func TestSimSocketCheck_FindsReplacedSocket(t *testing.T) {
 	})
 }
 
-// A room starts from a store that lacks its last push, while its listeners' gateway lives. The next push has the same offset.
+// A room starts from a store that lacks its last push. The next push has the same offset. Then the room moves.
 func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.games = swarm.Games()
@@ -275,12 +275,14 @@ func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
 		isHolder := func(n *node) bool { return n == owner || slices.Contains(copies, n.id) }
 		survivors := slices.DeleteFunc(slices.Clone(w.slots), isHolder)
 		addMember := func(name string, gateway *node) *phone {
-			p := w.addPhone(w.nameOwnedBy(name, gateway), namedRoom(0), 0)
+			p := w.addPhone(w.nameOwnedBy(name, survivors[0]), namedRoom(0), 0)
 			p.connect(gateway)
 			w.callAll("join", nil, p)
 			return p
 		}
-		listeners := []*phone{addMember("online", survivors[0]), addMember("offline", survivors[0])}
+		offline, orphan, unlucky := addMember("offline", survivors[0]), addMember("orphan", owner), addMember("unlucky", survivors[0])
+		late := []*phone{offline, orphan, unlucky}
+		listeners := append([]*phone{addMember("online", survivors[0])}, late...)
 		speaker := addMember("speaker", survivors[1])
 		broadcast := func(id int) {
 			w.callAll(swarm.InBranch.Event(), swarm.Call{ID: id, Verb: "Broadcast", Count: 1}, speaker)
@@ -291,7 +293,9 @@ func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
 		w.do("store-down 1")
 		broadcast(2)
 		w.run(100*time.Millisecond, nil)
-		listeners[1].disconnect(time.Hour)
+		for _, p := range late {
+			p.disconnect(time.Hour)
+		}
 		isInformed := map[*phone]bool{}
 		for _, p := range listeners {
 			p.onPush = func(push wire.Push) {
@@ -307,13 +311,21 @@ func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
 		w.settle()
 
 		broadcast(3)
+		unlucky.ignoresInput = true // it resumes, but misses WELCOME
+		unlucky.connect(survivors[0])
+		w.run(time.Second, nil)
+		unlucky.disconnect(time.Hour)
+		unlucky.ignoresInput = false
+
 		owner = w.ownerOf(envelope.RoomKey(namedRoom(0)))
 		w.do(fmt.Sprint("move ", owner.slot+1))
 		if !w.run(time.Minute, func() bool { return w.ownerOf(envelope.RoomKey(namedRoom(0))) != owner }) {
 			w.fail("the room has not moved")
 		}
 		w.settle()
-		listeners[1].retryAt = w.now()
+		for _, p := range late {
+			p.retryAt = w.now()
+		}
 		w.run(5*time.Second, nil)
 		for _, p := range listeners {
 			if !isInformed[p] {

@@ -86,14 +86,21 @@ func pushSectionName(offset uint64) string { return state.PushPrefix + strconv.F
 // means that neither has happened.
 type DetachPoint struct{ next, undone uint64 }
 
-// DetachPoint returns the detach point of a reader that gets no further push.
-func (s *Stream) DetachPoint() DetachPoint { return DetachPoint{next: s.offset + 1} }
+// Detach records that the reader gets no further push of s.
+func (p *DetachPoint) Detach(s *Stream) { p.next = s.offset + 1 }
 
-// DetachPointAt returns the detach point whose [DetachPoint.Next] is next.
-func DetachPointAt(next uint64) DetachPoint { return DetachPoint{next: next} }
+// IsDetached reports whether the reader has neither reattached nor resumed since [DetachPoint.Detach].
+func (p *DetachPoint) IsDetached() bool { return p.next != 0 }
 
-// Next returns the first offset that the reader cannot have got from the current stream, or 0 if the reader is not detached.
-func (p *DetachPoint) Next() uint64 { return p.next }
+// Append appends the point to a record, as its last field.
+func (p *DetachPoint) Append(b []byte) []byte { return wire.AppendUint(wire.AppendUint(b, p.next), p.undone) }
+
+// ReadDetachPoint reads what [DetachPoint.Append] has written. isPresent is false at the end of the record.
+func ReadDetachPoint(c *wire.Cursor) (p DetachPoint, isPresent bool) {
+	p.next, isPresent = c.Uint()
+	p.undone, _ = c.Uint()
+	return p, isPresent
+}
 
 // Reattach reports whether a reader that has stayed connected, and is at offset seen, can continue. If not, it has to resume.
 func (p *DetachPoint) Reattach(seen uint64) bool {
