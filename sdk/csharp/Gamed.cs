@@ -70,7 +70,7 @@ namespace Gamed {
 
     /// <summary>One player's session. All methods belong to the thread that calls Poll.</summary>
     public sealed class Client {
-        const long ConnectMs = 8000;       // to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
+        const long ConnectMs = 8000;       // to get a token, to open a socket, and from HELLO to WELCOME; each PULSE restarts it
         const long LearnedMs = 3000;       // to open a socket to an address that the server named; a firewall may drop the attempt
         const long SilenceMs = 2000;       // a server that is silent for so long while a call is open gets a PING …
         const long PatienceMs = 3000;      // … and so much time to answer it
@@ -465,7 +465,7 @@ namespace Gamed {
                 if (LastToken != null && LastToken == expiredToken) {
                     End(State.Lost, new GamedException("expired_token", "the token function returned the expired token again"));
                 } else if (next.Opening == null) {
-                    next.OpeningSince = Now;
+                    next.Dialled = next.OpeningSince = Now;
                     next.Opening = Transport.Open(Url(next.Address), isText: !Msgpack);
                 } else if (next.Opening.IsCompleted) {
                     next.Socket = next.Opening.GetAwaiter().GetResult();
@@ -492,7 +492,7 @@ namespace Gamed {
         }
 
         const long MaxRenewalIntervalSeconds = 86400;
-        const long RenewTimeoutMs = 5000; // up to five round trips of a slow network; the rest of ConnectMs is left to open the socket
+        const long RenewTimeoutMs = 5000; // up to five round trips of a slow network; less than ConnectMs, which ends the attempt
         long renewalTriedAt; // in Unix seconds
 
         // Renews a guest's token that is old. Each attempt at the first login tries, because the first address may be dead every day.

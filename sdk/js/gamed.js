@@ -11,10 +11,10 @@
 const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
 const MAX_RENEWAL_INTERVAL_MS = 86400000;
-const RENEW_TIMEOUT_MS = 5000; // up to five round trips of a slow network; the rest of CONNECT_MS is left to open the socket
+const RENEW_TIMEOUT_MS = 5000; // up to five round trips of a slow network; less than CONNECT_MS, which ends the attempt
 const ACCOUNT_RETRY_MS = 1000; // the pause before a link or an erasure is sent again
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
-const CONNECT_MS = 8000; // to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
+const CONNECT_MS = 8000; // to get a token, to open a socket, and from HELLO to WELCOME; each PULSE of a busy server restarts it
 const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
 const SILENCE_MS = 2000; // a server that is silent for so long while a call is open gets a PING …
 const PATIENCE_MS = 3000; // … and so much time to answer it
@@ -288,7 +288,7 @@ export class Client {
     }
     this.token = identity.token || "";
     try {
-      link.begun = now();
+      link.dialled = link.begun = now();
       link.socket = this._network.dial({ ...parse(link.address), isText: this._codec === json }, {
         open: ifCurrent(() => this._adopt(link, identity)),
         bytes: ifCurrent(() => this._noteLife()),

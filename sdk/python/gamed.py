@@ -27,7 +27,7 @@ __all__ = ["Client", "GamedError", "Room", "connect"]
 
 HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE = range(1, 11)
 
-CONNECT = 8.0  # seconds to open a socket, and again from HELLO to WELCOME; each PULSE of a busy server restarts it
+CONNECT = 8.0  # seconds to get a token, to open a socket, and from HELLO to WELCOME; each PULSE of a busy server restarts it
 LEARNED = 3.0  # to open a socket to an address that the server named; a firewall may drop the attempt
 SILENCE = 2.0  # a server that is silent for so long while a call is open gets a PING …
 PATIENCE = 3.0  # … and so much time to answer it
@@ -48,7 +48,7 @@ WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455
 FORKED_OFFSET = 2**53 - 1  # no stream reaches it, so the server sends the topic's state
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
 MAX_RENEWAL_INTERVAL = 86400  # in seconds
-RENEW_TIMEOUT = 5  # up to five round trips of a slow network; the rest of CONNECT is left to open the socket
+RENEW_TIMEOUT = 5  # up to five round trips of a slow network; less than CONNECT, which ends the attempt
 ACCOUNT_RETRY = 1.0  # the pause before a link or an erasure is sent again
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
 OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
@@ -297,7 +297,8 @@ class Client:
             self.token = identity.get("token", "")
             if self.token == self._expired:
                 return self._end("lost", GamedError("expired_token", "the token function returned the expired token again"))
-            code, link.begun = "connect", _now()
+            code = "connect"
+            link.dialled = link.begun = _now()
             link.socket = await _dial(link.address, self._tls, self._codec, lambda: self._note_life(link))
             self._adopt(link, identity)
             while self._link is link:

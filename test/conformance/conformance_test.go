@@ -127,6 +127,9 @@ const blocking = "blocked"
 // dialectsFor returns the plays of a transcript by their names. Transcripts about bytes are played in all dialects of the library.
 func (lib library) dialectsFor(script string) map[string]Dialect {
 	plays := map[string]Dialect{script: {Prefix: lib.prefix}}
+	if script == "renewhangs" && lib.hasBoth && lib.name != "go" { // Go opens a slow socket only at its second attempt
+		plays[script] = Dialect{Prefix: "ws://"} // the server cannot delay TCP's handshake
+	}
 	if lib.name == "own" || !slices.Contains([]string{"values", "slow", "part", "garbage", "guest", "login", "heavy", "sync"}, script) {
 		return plays
 	}

@@ -33,8 +33,10 @@ const (
 // serverAhead is how far the server's clock is ahead of the machine's. So a test can see whether a client uses the server's time.
 const serverAhead = time.Hour
 
-// slowRenewal is the time that TCP, TLS and a request take together over a round trip of 700 ms.
-const slowRenewal = 2100 * time.Millisecond
+const (
+	slowRenewal   = 2100 * time.Millisecond // TCP, TLS and a request over a round trip of 700 ms
+	slowHandshake = 3600 * time.Millisecond // TCP, TLS and WebSocket over a round trip of 1.2 s
+)
 
 // conn is one connection of a client, in any dialect. Inside the suite all frames are JSON values.
 type conn struct {
@@ -76,11 +78,15 @@ func (s *Server) serve(raw net.Conn, address string) {
 	}
 
 	s.conns <- c
+	if c.dialect == 'G' && s.isSlow.Load() {
+		time.Sleep(slowHandshake)
+	}
 	_ = c.read()
 }
 
 // admitGuest responds to POST /guest with the tokens "guest 1", "guest 2" and so on. It renews a token by adding "-renewed".
-// If the token ends in ".flaky", the first request fails. If it ends in ".slow", the response takes slowRenewal.
+// If the token ends in ".flaky", the first request fails. If it ends in ".slow", the response takes slowRenewal. If it ends in ".hangs",
+// there is no response, and from then on a WebSocket takes slowHandshake to open.
 func (s *Server) admitGuest(c *conn) {
 	r, err := http.ReadRequest(c.reader)
 	if err != nil || r.URL.Path != "/guest" {
@@ -99,6 +105,12 @@ func (s *Server) admitGuest(c *conn) {
 	}
 	if strings.HasSuffix(r.Header.Get("Authorization"), ".slow") {
 		time.Sleep(slowRenewal)
+	}
+	if strings.HasSuffix(r.Header.Get("Authorization"), ".hangs") {
+		s.isSlow.Store(true)
+		_ = c.raw.SetReadDeadline(time.Now().Add(stepTimeout))
+		_, _ = io.Copy(io.Discard, c.reader) // until the client gives up
+		return
 	}
 
 	body := fmt.Sprintf(`{"player":"ann","token":"guest %d"}`, number)

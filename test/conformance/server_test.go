@@ -31,6 +31,7 @@ type Server struct {
 	listeners []net.Listener
 	conns     chan *conn
 	guests    atomic.Int64
+	isSlow    atomic.Bool // see admitGuest
 }
 
 // Dialect is the way in which a client talks to the server.
