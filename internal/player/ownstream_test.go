@@ -117,6 +117,9 @@ func TestNewOwner_RemembersUndonePushes(t *testing.T) {
 		if w := second.hello(3, session, wire.Seen{Offset: 2}); !slices.Contains(w.Missed, wire.Missed{Missed: true}) {
 			t.Errorf("WELCOME = %+v, want the own stream to be missed", w)
 		}
+		if w := second.hello(4, session); !slices.Contains(w.Missed, wire.Missed{Missed: true}) {
+			t.Errorf("after the client has forgotten its offset, WELCOME = %+v; want no replay of the session's pushes", w)
+		}
 	})
 }
 

@@ -169,7 +169,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.sample = audit.Sample{}
 	s.goaway = nil
 	p.endResume(s)
-	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}
+	// A client forgets its offset when WELCOME reports a gap. It must not get the session's earlier pushes again.
+	s.resume = &pendingResume{seen: h.Seen, ownOffset: max(s.startOffset, s.detachPoint.Undone())}
 	if !isResume {
 		p.repeatUnseenEndings(e.Session, h.Seen)
 		p.sendWelcome(w, false)

@@ -162,14 +162,22 @@ func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeI
 				m.view = nil
 				m.transfer = nil
 				m.conn = 0
-				m.detachPoint.Detach(&r.stream)
-				if m.isSetBack {
-					r.putMemberSection(m)
-				}
+				r.recordDetachPoint(m)
 			}
 		}
 	}
 	return hasLostSockets
+}
+
+// recordDetachPoint is called for a member whose socket is lost. One that is set back keeps a point that no resume was compared with yet.
+func (r *Entity) recordDetachPoint(m *member) {
+	switch {
+	case !m.isSetBack:
+		m.detachPoint.Detach(&r.stream)
+	case !m.detachPoint.IsDetached():
+		m.detachPoint.Detach(&r.stream)
+		r.putMemberSection(m)
+	}
 }
 
 func (r *Entity) startTerm() uint64 {

@@ -92,6 +92,9 @@ func (p *DetachPoint) Detach(s *Stream) { p.next = s.offset + 1 }
 // IsDetached reports whether the reader has neither reattached nor resumed since [DetachPoint.Detach].
 func (p *DetachPoint) IsDetached() bool { return p.next != 0 }
 
+// Undone returns the last offset that [DetachPoint.IsUndone] has found to be undone, or 0.
+func (p *DetachPoint) Undone() uint64 { return p.undone }
+
 // Append appends the point to a record, as its last field.
 func (p *DetachPoint) Append(b []byte) []byte { return wire.AppendUint(wire.AppendUint(b, p.next), p.undone) }
 
