@@ -108,16 +108,21 @@ func TestLibraries(t *testing.T) {
 						test.Fatal(err)
 					}
 					t.Cleanup(server.Close) // not earlier: another play could get the port while this play's client still dials it
-					together(test, &plays, name, func(t *testing.T) {
-						turns <- struct{}{}
+
+					turns <- struct{}{} // in order, so that it is always the same plays that meet a driver which is still starting
+					plays.Go(func() {
 						defer func() { <-turns }()
-						if err := server.Play(t.Context(), script, driver.Client(name), dialect); err != nil {
-							t.Error(err)
-						}
+						test.Run(name, func(t *testing.T) { server.playOrFail(t, script, driver.Client(name), dialect) })
 					})
 				}
 			}
 		})
+	}
+}
+
+func (s *Server) playOrFail(t *testing.T, script Script, app App, dialect Dialect) {
+	if err := s.Play(t.Context(), script, app, dialect); err != nil {
+		t.Error(err)
 	}
 }
 
