@@ -96,7 +96,9 @@ func (p *DetachPoint) IsDetached() bool { return p.next != 0 }
 func (p *DetachPoint) Undone() uint64 { return p.undone }
 
 // Append appends the point to a record, as its last field.
-func (p *DetachPoint) Append(b []byte) []byte { return wire.AppendUint(wire.AppendUint(b, p.next), p.undone) }
+func (p *DetachPoint) Append(b []byte) []byte {
+	return wire.AppendUint(wire.AppendUint(b, p.next), p.undone)
+}
 
 // ReadDetachPoint reads what [DetachPoint.Append] has written. isPresent is false at the end of the record.
 func ReadDetachPoint(c *wire.Cursor) (p DetachPoint, isPresent bool) {
