@@ -227,6 +227,7 @@ func (e *httpExchange) pumpInputToPipe() {
 // releaseResources is called by the reader when the exchange or the connection ends.
 func (e *httpExchange) releaseResources() {
 	close(e.ended)
+	_ = e.SetDeadline(time.Time{}) // closing a pipe does not stop its timers, which would keep it in memory until the deadline
 	_ = e.pipeWriter.Close()
 	e.job.finish()
 }

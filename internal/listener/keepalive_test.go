@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -60,6 +61,28 @@ func TestKeepAlive_RequestsThenWebSocket(t *testing.T) {
 	p.send(webFrame(webText, webHello))
 	if welcome := p.message(webText); !strings.HasPrefix(welcome, "[2,") {
 		t.Errorf("message = %s, want WELCOME", welcome)
+	}
+}
+
+// TestKeepAlive_AnsweredRequestsKeepNoMemory: the budget cannot charge such memory to an address, so a flood would lock out everybody.
+func TestKeepAlive_AnsweredRequestsKeepNoMemory(t *testing.T) {
+	const requests, mostBytesEach = 2000, 400
+	s := startPathEcho(t, nil)
+	liveHeap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+
+	p := dial(t, s)
+	before := liveHeap()
+	for range requests {
+		p.send(getRequest("/"))
+		p.expectKeptAlive("/")
+	}
+	if each := (liveHeap() - before) / requests; each > mostBytesEach {
+		t.Errorf("each request keeps %d bytes, want at most %d", each, mostBytesEach)
 	}
 }
 
