@@ -54,7 +54,8 @@ type client struct {
 	startTerm  uint64 // of its player's partition, at the last WELCOME
 	wasSetBack bool   // that partition has started from the store between two WELCOMEs, and the "state" for that is due
 
-	awaitsState  bool // WELCOME has reported the lobby as missed, so offset is void
+	awaitsState  bool   // WELCOME has reported the lobby as missed, so offset is void
+	resumedAfter uint64 // offset at the last HELLO
 	connects     int
 	degraded     []bool // the values of the push "degraded", in order
 	seesDegraded bool   // according to the last WELCOME or push
@@ -258,6 +259,7 @@ func (c *client) connect(n *node) {
 		c.loginAt = w.now()
 	} else {
 		h.Ref = c.ref
+		c.resumedAfter = c.offset
 		h.Seen = []wire.Seen{{Topic: lobby, Offset: c.offset}}
 		if c.awaitsState || c.isCutOff {
 			h.Seen[0].Offset = wire.ForkedOffset
@@ -412,6 +414,9 @@ func (c *client) pushed(p wire.Push) {
 	before, isAcrossFork := c.offset, w.hasForkSince(c.pushedAt)
 	c.offset, c.pushedAt = p.Offset, w.now()
 	if string(p.Event) == "state" {
+		if c.awaitsState { // a HELLO that the gateway had to repeat may have got some pushes at first, and then "state"
+			before = c.resumedAfter
+		}
 		c.awaitsState = false
 		c.checkState(before, isAcrossFork)
 		return
