@@ -208,7 +208,11 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 	s := p.session
 	m := membership.Resume{Session: s.id, Node: s.node, Conn: s.conn}
 	isCutOff := p.deps.Replica.Router.Table().IsCutOff // the room here may have given the client's offset to another push
-	if offset, named := seenOffset(s.resume.seen, topic); named && !isCutOff && !p.needsStateAfterSetBack(topic) {
+	switch offset, named := seenOffset(s.resume.seen, topic); {
+	case !named:
+	case isCutOff || p.needsStateAfterSetBack(topic):
+		m.Reached = &offset
+	default:
 		m.Seen = &offset
 	}
 	if n := len(s.topics); n*stream.MaxBytes > maxReplayBytes {

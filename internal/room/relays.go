@@ -1,6 +1,7 @@
 package room
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -228,8 +229,9 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
 	m.isAway = false
-	if request.Seen != nil { // the client may miss WELCOME, and resume from the same offset at the room's next owner
-		m.isSetBack = m.detachPoint.IsUndone(*request.Seen)
+	// The client may miss WELCOME, and resume from the same offset at the room's next owner.
+	if offset := cmp.Or(request.Seen, request.Reached); offset != nil {
+		m.isSetBack = m.detachPoint.IsUndone(*offset)
 	}
 	r.markPresent(w, m)
 

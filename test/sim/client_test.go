@@ -434,8 +434,9 @@ func (c *client) pushed(p wire.Push) {
 // checkState checks that a fork or the length of the history explains why the client gets "state" instead of the pushes after an offset.
 func (c *client) checkState(after uint64, isAcrossFork bool) {
 	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
-	// The room cannot tell whether the offset of the next resume is one that the fork undid. If it assumes so, it remembers that offset.
-	seemsUndone := c.missed.isAcrossFork || c.missed.isDueToFork && after == c.missed.after
+	// A room remembers an offset that a fork undid. If an old node withheld that offset, the room may take the next resume's for it.
+	wasWithheld := c.missed.isAcrossFork && c.w.old.omits(reachedField)
+	seemsUndone := wasWithheld || c.missed.isDueToFork && after == c.missed.after
 	isDueToFork := isAcrossFork || seemsUndone
 	if !isBeyondHistory && !isDueToFork && !c.wasSetBack {
 		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)

@@ -18,6 +18,8 @@ type addedField struct {
 	fromEnvelope func(*envelope.Envelope)
 }
 
+const reachedField = "Resume.Reached"
+
 var addedFields = []addedField{
 	{name: "Observation.Boot", fromReport: func(r *consensus.Report) {
 		r.SlowPeers = slices.Clone(r.SlowPeers)
@@ -27,6 +29,7 @@ var addedFields = []addedField{
 	}},
 	{name: "Standing.QuietAfter", fromEnvelope: inMessage(func(s *membership.Standing) { s.QuietAfter = 0 })},
 	{name: "Receipt.Behind", fromEnvelope: inMessage(func(r *stream.Receipt) { r.Behind = nil })},
+	{name: reachedField, fromEnvelope: inMessage(func(r *membership.Resume) { r.Reached = nil })},
 }
 
 // inMessage returns a function that edits the control messages of one kind.
@@ -62,6 +65,10 @@ func (w *world) makeNodeOld(n *node, omitted []addedField) {
 	for _, field := range omitted {
 		w.logf("%s omits %s", n.id.Name, field.name)
 	}
+}
+
+func (o oldNode) omits(field string) bool {
+	return slices.ContainsFunc(o.omitted, func(f addedField) bool { return f.name == field })
 }
 
 func (o oldNode) omittedBetween(a, b envelope.NodeID) []addedField {
