@@ -385,6 +385,9 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 		if request.NeedsAlarms {
 			p.queueAllAlarms(f)
 		}
+		if f.status == filling {
+			p.queueUnstoredDurableStates(f)
+		}
 	case f.page == pageSent && request.NeedsEntries:
 		p.sendListingPage(f, true)
 		return

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/base/budget"
 	"gamed/internal/base/knob"
+	"gamed/internal/base/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
@@ -88,6 +89,19 @@ func (p *partition) queueSnapshot(f *follower, key string) {
 	f.markMissing(key)
 	f.unrequested = append(f.unrequested, key)
 	p.resumeCatchUp(f)
+}
+
+// queueUnstoredDurableStates sends a returning node the entities whose durable changes still wait for a disk, even if it has the same
+// versions in its files. Files do not say that a change is durable. If that node took over, it would acknowledge such a change too early.
+func (p *partition) queueUnstoredDurableStates(f *follower) {
+	if !p.stored.Before(p.owner.durable) {
+		return
+	}
+	for key, r := range sched.Range(p.records) {
+		if p.stored.Before(r.durable) {
+			p.queueSnapshot(f, key)
+		}
+	}
 }
 
 func (f *follower) markMissing(key string) {

@@ -111,6 +111,15 @@ var mutants = []mutant{
 		tests:   "TestCall_ProcessedOnce",
 	},
 	{
+		name:    "restart-forgets-durable",
+		promise: "on two disks",
+		file:    "internal/replica/owner.go",
+		old:     "p.queueUnstoredDurableStates(f)",
+		new:     "",
+		folder:  "test/sim",
+		tests:   "TestSimRestart_KnowsWhichChangesAreDurable",
+	},
+	{
 		name:    "memory-counts-as-disk",
 		promise: "on two disks",
 		file:    "internal/replica/commit.go",

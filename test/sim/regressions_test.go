@@ -334,3 +334,16 @@ func TestSimStartFromStore_ReusedOffsetIsNoDuplicate(t *testing.T) {
 		}
 	})
 }
+
+// Payments wait for the owner's slow disk. The copy has them on its own disk, restarts, and takes over. It must wait for a second disk too.
+func TestSimRestart_KnowsWhichChangesAreDurable(t *testing.T) {
+	seeds(t, 4, 20, func(w *world) {
+		w.play(`nodes 3 quorum files default
+			0s     kill 3
+			2s     slow-disk 1
+			4s     kill 2
+			4.200s start 2
+			4.300s move 1
+			10s    mend`)
+	})
+}
