@@ -27,8 +27,8 @@ import (
 // The versions of the protocol between nodes that this build supports. Each release has its own, WireMax, and also speaks that of its
 // predecessor, WireMin. So nodes that are two releases apart have none in common.
 const (
-	WireMin = 6
-	WireMax = 7
+	WireMin = 7
+	WireMax = 8
 )
 
 // Policies for network partitions.

@@ -31,7 +31,7 @@ func (e *Envelope) PushClass() (class part.Class, key string) {
 	return part.ClassKept, ""
 }
 
-// IsCorked reports whether a Push may wait for each socket's next write. 0.3.0 ignores the class of a stream's push, and writes it at once.
+// IsCorked reports whether a Push may wait for each socket's next write.
 func (e *Envelope) IsCorked() bool { return e.Class == part.ClassCorked }
 
 // Member returns the name of the player in an Attach or Detach. In a Push it is the member who does not get it, or "".

@@ -42,10 +42,10 @@ func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byt
 }
 
 // dropOvertakenPushes returns the frames without the derived pushes of a former owner, if its successor has pushed already. Those have no
-// offset, so the client would end with the older result. The successor derives them again. An owner of 0.4.0 names no term.
+// offset, so the client would end with the older result. The successor derives them again.
 func (o *playerPushStream) dropOvertakenPushes(frames []byte, ownerTerm uint64) []byte {
-	if ownerTerm == 0 || ownerTerm >= o.ownerTerm {
-		o.ownerTerm = max(o.ownerTerm, ownerTerm)
+	if ownerTerm >= o.ownerTerm {
+		o.ownerTerm = ownerTerm
 		return frames
 	}
 

@@ -89,7 +89,7 @@ func TestOwnStream_DropsOvertakenDerivedPushes(t *testing.T) {
 	for i, step := range []struct {
 		ownerTerm uint64
 		want      []byte
-	}{{5, all}, {7, all}, {5, numbered}, {0, all}, {6, numbered}, {7, all}} {
+	}{{5, all}, {7, all}, {5, numbered}, {6, numbered}, {7, all}} {
 		if got := o.dropOvertakenPushes(all, step.ownerTerm); string(got) != string(step.want) {
 			t.Errorf("step %d, term %d: frames = %q, want %q", i, step.ownerTerm, got, step.want)
 		}

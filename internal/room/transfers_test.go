@@ -117,7 +117,6 @@ func TestTransfer_SlowMemberDelaysNoOther(t *testing.T) {
 	})
 }
 
-// A relay of 0.4.0 never says that a member is behind.
 func TestTransfer_KeepsItsPaceWithoutBacklog(t *testing.T) {
 	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
 		p.call("ann", "join")

@@ -61,21 +61,11 @@ func incompatibleChanges(t *testing.T, predecessor string) map[string]string {
 		if isOfRootPackage := name[0] < 'a'; isOfRootPackage {
 			name = "gamed." + name
 		}
-		if differsOnlyInPayload(line) {
-			name = "game.Payload"
-		}
 		if !notPublic.MatchString(name) {
 			changes[name] = strings.TrimSpace(line)
 		}
 	}
 	return changes
-}
-
-// differsOnlyInPayload reports whether a signature has changed only because game.Payload has become an alias. Its callers still compile.
-func differsOnlyInPayload(line string) bool {
-	_, change, _ := strings.Cut(strings.TrimSpace(line), ": changed from ")
-	was, is, _ := strings.Cut(regexp.MustCompile(`[\w./]+/(game|protocol/payload)\.Payload\b`).ReplaceAllString(change, "Payload"), " to ")
-	return was == is && strings.Contains(was, "Payload")
 }
 
 // listedOldNames returns the first column of the tables of old names that the changelog has gained since the predecessor. A name without

@@ -17,15 +17,14 @@ import (
 
 // These expressions select what is shared. They are applied to both trees, so after a rename they need the old name and the new one.
 var (
-	unsharedDirs  = regexp.MustCompile(`^(client|cmd|game/gametest|internal/(cli|demo|show|loadtest))`)
-	gameDirs      = regexp.MustCompile(`^(game(/crowd|/monitor)?|games/.*|show|internal/part/(branch|typed))$`) // they use codec
-	gamePackages  = regexp.MustCompile(`^(game|crowd|monitor|typed|part|payload|codec|branch)$`)
-	splitFromGame = regexp.MustCompile(`^(crowd|monitor|typed)$`) // their formats were those of package game until 0.4.0
-	jsonDirs      = regexp.MustCompile(`/(ops|auth|poison|archive|routes)$`)
-	msgpackFuncs  = regexp.MustCompile(`^envelope\.(Marshal|Unmarshal|AppendItem|Items|Open)$`)
-	jsonFuncs     = regexp.MustCompile(`^json\.(Marshal|MarshalIndent|Unmarshal|Encode|Decode)$`)
-	clientEvents  = regexp.MustCompile(`^(game\.(On|Read|OnJoin|OnSpectate|OnQueue)|trivia\.onHost)$`)
-	clientPushes  = regexp.MustCompile(`^game\.(Broadcast|Send|Push|View|OnView|Sync|SyncEvery)$`)
+	unsharedDirs = regexp.MustCompile(`^(client|cmd|game/gametest|internal/(cli|demo|show|loadtest))`)
+	gameDirs     = regexp.MustCompile(`^(game(/crowd|/monitor)?|games/.*|show|internal/part/(branch|typed))$`) // they use codec
+	gamePackages = regexp.MustCompile(`^(game|crowd|monitor|typed|part|payload|codec|branch)$`)
+	jsonDirs     = regexp.MustCompile(`/(ops|auth|poison|archive|routes)$`)
+	msgpackFuncs = regexp.MustCompile(`^envelope\.(Marshal|Unmarshal|AppendItem|Items|Open)$`)
+	jsonFuncs    = regexp.MustCompile(`^json\.(Marshal|MarshalIndent|Unmarshal|Encode|Decode)$`)
+	clientEvents = regexp.MustCompile(`^(game\.(On|Read|OnJoin|OnSpectate|OnQueue)|trivia\.onHost)$`)
+	clientPushes = regexp.MustCompile(`^game\.(Broadcast|Send|Push|View|OnView|Sync|SyncEvery)$`)
 
 	// sharedConstants matches "package/file.go Name type". The values of a type that occurs in a format are shared too.
 	sharedConstants = regexp.MustCompile(strings.Join([]string{
@@ -211,7 +210,7 @@ func (d *describer) addCall(p *sourcePackage, e *ast.CallExpr) {
 	case jsonFuncs.MatchString(c.callee) && jsonDirs.MatchString(p.dir):
 		d.addEncoded(c.payloads[""], asJSON)
 	case gameDirs.MatchString(p.dir) && isGameAPI:
-		d.addGameCall(splitFromGame.ReplaceAllString(p.Name(), "game"), c)
+		d.addGameCall(p.Name(), c)
 	}
 }
 

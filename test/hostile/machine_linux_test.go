@@ -42,7 +42,7 @@ func TestDefaultLimit_GuestsOutagesAndShow(t *testing.T) {
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", build, err, out)
 		}
-		playOnSmallMachines(t, exec.Command(old))
+		playOnSmallMachines(t, onSmallMachine(t, old, smallMachineMiB))
 	})
 }
 

@@ -372,15 +372,6 @@ var mutants = []mutant{
 		tests:   "TestSimBackup_",
 	},
 	{
-		name:    "old-witness-ignored",
-		promise: "the other two of three serve everybody within 30 s",
-		file:    "internal/cluster/health/pinger.go",
-		old:     "(o.Boot == 0 || o.Boot == m.Node.Boot)",
-		new:     "o.Boot == m.Node.Boot",
-		folder:  "test/sim",
-		tests:   "TestSimOldNode_",
-	},
-	{
 		name:    "lost-listing-doubles-backoff-twice",
 		promise: "drain, join, rolling restart",
 		file:    "internal/replica/owner.go",

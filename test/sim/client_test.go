@@ -66,10 +66,9 @@ type client struct {
 
 // missedPushes describes when a client last got "state" instead of pushes. The zero value means never.
 type missedPushes struct {
-	at           time.Duration
-	after        uint64 // the client's offset before
-	isAcrossFork bool
-	isDueToFork  bool // also if the fork was earlier
+	at          time.Duration
+	after       uint64 // the client's offset before
+	isDueToFork bool
 }
 
 // message is a line of the chat.
@@ -434,14 +433,12 @@ func (c *client) pushed(p wire.Push) {
 // checkState checks that a fork or the length of the history explains why the client gets "state" instead of the pushes after an offset.
 func (c *client) checkState(after uint64, isAcrossFork bool) {
 	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
-	// A room remembers an offset that a fork undid. If an old node withheld that offset, the room may take the next resume's for it.
-	wasWithheld := c.missed.isAcrossFork && c.w.old.omits(reachedField)
-	seemsUndone := wasWithheld || c.missed.isDueToFork && after == c.missed.after
+	seemsUndone := c.missed.isDueToFork && after == c.missed.after // a room remembers an offset that a fork undid
 	isDueToFork := isAcrossFork || seemsUndone
 	if !isBeyondHistory && !isDueToFork && !c.wasSetBack {
 		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)
 	}
-	c.missed = missedPushes{at: c.w.now(), after: after, isAcrossFork: isAcrossFork, isDueToFork: isDueToFork}
+	c.missed = missedPushes{at: c.w.now(), after: after, isDueToFork: isDueToFork}
 	c.wasSetBack = false
 }
 

@@ -1,12 +1,9 @@
 package sim
 
 import (
-	"fmt"
-	"slices"
 	"testing"
 
 	"gamed/internal/cluster/consensus"
-	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 )
@@ -18,19 +15,8 @@ type addedField struct {
 	fromEnvelope func(*envelope.Envelope)
 }
 
-const reachedField = "Resume.Reached"
-
-var addedFields = []addedField{
-	{name: "Observation.Boot", fromReport: func(r *consensus.Report) {
-		r.SlowPeers = slices.Clone(r.SlowPeers)
-		for i := range r.SlowPeers {
-			r.SlowPeers[i].Boot = 0
-		}
-	}},
-	{name: "Standing.QuietAfter", fromEnvelope: inMessage(func(s *membership.Standing) { s.QuietAfter = 0 })},
-	{name: "Receipt.Behind", fromEnvelope: inMessage(func(r *stream.Receipt) { r.Behind = nil })},
-	{name: reachedField, fromEnvelope: inMessage(func(r *membership.Resume) { r.Reached = nil })},
-}
+// addedFields are the fields that the predecessor does not have. Delete all entries when the predecessor changes.
+var addedFields = []addedField{}
 
 // inMessage returns a function that edits the control messages of one kind.
 func inMessage[M any, P interface {
@@ -55,7 +41,7 @@ type oldNode struct {
 
 // mayMakeNodeOld lets the seed choose whether a node omits fields, and which. Call it when the nodes have been started.
 func (w *world) mayMakeNodeOld() {
-	if w.versions.IntN(2) == 0 {
+	if w.versions.IntN(2) == 0 && len(addedFields) > 0 {
 		w.makeNodeOld(pick(w.versions, w.slots...), subset(w.versions, addedFields...))
 	}
 }
@@ -65,10 +51,6 @@ func (w *world) makeNodeOld(n *node, omitted []addedField) {
 	for _, field := range omitted {
 		w.logf("%s omits %s", n.id.Name, field.name)
 	}
-}
-
-func (o oldNode) omits(field string) bool {
-	return slices.ContainsFunc(o.omitted, func(f addedField) bool { return f.name == field })
 }
 
 func (o oldNode) omittedBetween(a, b envelope.NodeID) []addedField {
@@ -95,13 +77,20 @@ func (o oldNode) editEnvelope(from, to envelope.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// It takes two witnesses to mark a node as slow. Of three nodes, the old one is always needed.
-func TestSimOldNode_IsWitnessOfSlowNode(t *testing.T) {
-	seeds(t, 1, 20, func(w *world) {
-		w.build(3, 0, true, "files")
-		order := w.rnd.Perm(3)
-		w.makeNodeOld(w.slots[order[0]], addedFields)
-		w.do(fmt.Sprint("gray ", order[1]+1, " ", pick(w.rnd, "disk", "lossy", "starved")))
-		w.checkLiveness()
-	})
+func TestOldNode_OmitsFieldInBothDirections(t *testing.T) {
+	old := oldNode{name: "a", omitted: []addedField{{fromEnvelope: inMessage(func(r *stream.Receipt) { r.Behind = nil })}}}
+	for _, c := range []struct {
+		from, to string
+		want     int
+	}{{from: "a", to: "b"}, {from: "b", to: "a"}, {from: "b", to: "c", want: 1}} {
+		sent := &stream.Receipt{Behind: []string{"ann"}}
+		e := envelope.Envelope{Kind: sent.Kind(), Payload: envelope.Marshal(sent)}
+		old.editEnvelope(envelope.NodeID{Name: c.from}, envelope.NodeID{Name: c.to}, &e)
+
+		got := -1
+		envelope.Open(&e, func(r *stream.Receipt) { got = len(r.Behind) })
+		if got != c.want {
+			t.Errorf("from %s to %s: the receipt lists %d members, want %d", c.from, c.to, got, c.want)
+		}
+	}
 }

@@ -28,7 +28,7 @@ func TestSimPartition_HidesUnconfirmedRejection(t *testing.T) {
 			seeds(t, 1, 20, func(w *world) {
 				w.buildCluster(3, 0, false, "files")
 				owner := w.ownerOf(envelope.RoomKey(shopRoom))
-				owner.core.Gateway.HasMajority = nil // as in 0.4.0. Otherwise the gateway would hide what the owner does
+				owner.core.Gateway.HasMajority = nil // otherwise the gateway would hide what the owner does
 				p := w.addPhone(w.nameOwnedBy("ann", owner), c.topic, 0)
 				p.connect(owner)
 				w.callAll(c.durableEvent, c.durable, p)

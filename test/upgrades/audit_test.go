@@ -19,7 +19,7 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// TestPredecessor_AuditHarmsNobody: one node has been rolled back, and sends no more reports. Vandals join, leave and drop their sockets
+// TestPredecessor_AuditHarmsNobody: one node has been rolled back. Vandals join, leave and drop their sockets
 // without a pause, so the sums of their rooms keep differing. The store fails, and shows are played. The audit must close no honest
 // member's socket, and must not count as stuck.
 func TestPredecessor_AuditHarmsNobody(t *testing.T) {

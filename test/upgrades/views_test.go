@@ -16,14 +16,13 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// The sizes of a world, in tiles of 15 KB. The small one fits into a socket's buffers, so it reaches a slow client without pacing.
-const smallWorld, largeWorld = 12, 80
+// worldTiles is the size of a world, in tiles of 15 KB. It does not fit into a socket's buffers, so a slow client needs pacing.
+const worldTiles = 80
 
 // viewer is a client that has logged in, and will join a world.
 type viewer struct {
 	*client.Client
 	name, topic string
-	tiles       int
 }
 
 // TestPredecessor_LargeViews puts the room, the player and the socket on either release. The store is down while the views are sent.
@@ -37,20 +36,13 @@ func TestPredecessor_LargeViews(t *testing.T) {
 	var viewers []viewer
 	slow := client.Options{Dialer: slowlink.Dialer(40_000)}
 	for _, room := range []release{old, next} {
-		small := c.buildWorld(room, smallWorld)
-		large := c.buildWorld(room, largeWorld)
+		topic := c.buildWorld(room)
 		for _, player := range []release{old, next} {
 			for _, gateway := range []release{old, next} {
-				add := func(speed string, o client.Options, topic string, tiles int) {
+				for speed, o := range map[string]client.Options{"fast": {}, "slow": slow} {
 					o.Name = c.nameOwnedBy(player, envelope.PlayerPrefix, fmt.Sprintf("%s-%s-room-%s-player-%s-gateway",
 						speed, room.name, player.name, gateway.name))
-					viewers = append(viewers, viewer{Client: c.dial(gateway, o), name: o.Name, topic: topic, tiles: tiles})
-				}
-				add("fast", client.Options{}, large, largeWorld)
-				if room == next && gateway == next {
-					add("slow", slow, large, largeWorld)
-				} else {
-					add("slow", slow, small, smallWorld)
+					viewers = append(viewers, viewer{Client: c.dial(gateway, o), name: o.Name, topic: topic})
 				}
 			}
 		}
@@ -79,20 +71,20 @@ func (v viewer) checkView(t *testing.T) {
 	if err == nil {
 		err = state.Decode(&world)
 	}
-	if connects := v.Stats().Connects; err != nil || len(world.Tiles) != v.tiles || connects != 1 {
-		t.Errorf("%s: got %d tiles with %d connections, error %v, want %d with one", v.name, len(world.Tiles), connects, err, v.tiles)
+	if connects := v.Stats().Connects; err != nil || len(world.Tiles) != worldTiles || connects != 1 {
+		t.Errorf("%s: got %d tiles with %d connections, error %v, want %d with one", v.name, len(world.Tiles), connects, err, worldTiles)
 	}
 	t.Logf("%s: %d tiles after %v", v.name, len(world.Tiles), time.Since(began).Round(time.Millisecond))
 }
 
 // buildWorld returns the topic of a room on a node of one release. A member keeps it in memory.
-func (c *mixedCluster) buildWorld(owner release, tiles int) (topic string) {
-	id := c.nameOwnedBy(owner, "world/", fmt.Sprint("of", tiles))
+func (c *mixedCluster) buildWorld(owner release) (topic string) {
+	id := c.nameOwnedBy(owner, "world/", "large")
 	topic = "world:" + id
 	builder := c.dial(owner, client.Options{Name: "builder-" + id})
 	_, err := builder.Join(c.t.Context(), topic)
 	testkit.Must(c.t, err)
-	_, err = builder.Call(c.t.Context(), topic, "resize", map[string]any{"tiles": tiles})
+	_, err = builder.Call(c.t.Context(), topic, "resize", map[string]any{"tiles": worldTiles})
 	testkit.Must(c.t, err)
 	return topic
 }

@@ -44,12 +44,12 @@ type Observation struct {
 
 	HasSlowStore bool `msgpack:"slow_store"` // for most of the Window, its store was much slower than every other that the observer knows
 
-	Boot uint64 `msgpack:"boot,omitempty"` // of the process that was observed; 0: the observer is of 0.3.0, and does not say
+	Boot uint64 `msgpack:"boot,omitempty"` // of the process that was observed
 }
 
 // isAbout reports whether o describes the member's current process. Observers report its previous one until their table has the new one.
 func (o Observation) isAbout(m *shard.Member) bool {
-	return o.Member == m.ID && (o.Boot == 0 || o.Boot == m.Node.Boot)
+	return o.Member == m.ID && o.Boot == m.Node.Boot
 }
 
 // Target is a peer to ping.

@@ -161,7 +161,7 @@ type Receipt struct {
 	Received Ranges          `msgpack:"received"`
 
 	Unrepaired []string `msgpack:"unrepaired"` // the members whose state has not come after a Repair
-	// Behind has the members who got a push with envelope.FlagPaced, and whose sockets have no room for more. 0.4.0 names nobody.
+	// Behind has the members who got a push with envelope.FlagPaced, and whose sockets have no room for more.
 	Behind []string `msgpack:"behind,omitempty"`
 }
 
