@@ -23,7 +23,8 @@ type scheduler struct {
 
 	mu       sync.Mutex // goroutines that wake up at the same instant enqueue concurrently
 	runnable []waiter
-	whenIdle chan struct{} // closed when nothing else can run
+	whenIdle chan struct{}   // signaled when nothing else can run
+	spare    []chan struct{} // for reuse, because a seed has millions of turns
 }
 
 // waiter is a goroutine that waits for its turn.
@@ -53,14 +54,13 @@ func (s *scheduler) Ticket() (awaitTurn func()) {
 	s.tickets++
 	ticket, process := s.tickets, s.current
 	return func() {
-		turn := make(chan struct{})
 		s.mu.Lock()
+		turn := s.takeChannel()
 		at, _ := slices.BinarySearchFunc(s.runnable, ticket, func(w waiter, ticket uint64) int { return cmp.Compare(w.ticket, ticket) })
 		s.runnable = slices.Insert(s.runnable, at, waiter{ticket: ticket, process: process, turn: turn})
 		s.mu.Unlock()
 
-		wait.TrySignal(s.wake)
-		<-turn
+		s.await(turn)
 		s.current = process
 		if s.onTurn != nil && process != nil {
 			s.onTurn()
@@ -77,21 +77,42 @@ func (s *scheduler) enter(process *node) (leave func()) {
 
 // runUntilIdle returns when all other goroutines are blocked or paused. No time passes.
 func (s *scheduler) runUntilIdle() {
-	idle := make(chan struct{})
 	s.mu.Lock()
+	idle := s.takeChannel()
 	s.whenIdle = idle
 	s.mu.Unlock()
 
-	wait.TrySignal(s.wake)
-	<-idle
+	s.await(idle)
 	s.current = nil
+}
+
+// takeChannel returns an empty channel for one turn. The caller holds s.mu.
+func (s *scheduler) takeChannel() chan struct{} {
+	last := len(s.spare) - 1
+	if last < 0 {
+		return make(chan struct{}, 1)
+	}
+
+	turn := s.spare[last]
+	s.spare = s.spare[:last]
+	return turn
+}
+
+// await blocks until the scheduler signals the channel, and then frees it.
+func (s *scheduler) await(turn chan struct{}) {
+	wait.TrySignal(s.wake)
+	<-turn
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.spare = append(s.spare, turn)
 }
 
 func (s *scheduler) run() {
 	for {
 		synctest.Wait()
 		if turn := s.nextTurn(); turn != nil {
-			close(turn)
+			turn <- struct{}{}
 			continue
 		}
 

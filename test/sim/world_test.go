@@ -182,7 +182,7 @@ type frame struct {
 	do func()
 }
 
-func (w *world) now() time.Duration { return time.Since(w.began) }
+func (w *world) now() time.Duration { return time.Duration(time.Now().UnixNano() - w.began.UnixNano()) }
 
 func (w *world) logf(format string, args ...any) {
 	w.trace = append(w.trace, fmt.Sprintf("%8.3f ", w.now().Seconds())+fmt.Sprintf(format, args...))
