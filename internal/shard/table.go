@@ -20,9 +20,6 @@ import (
 	"gamed/internal/envelope"
 )
 
-// Partitions is the number of slices of the key space. It is the same for every cluster and must never change.
-const Partitions = 1021
-
 // MaxCopies is the largest value of --copies.
 const MaxCopies = 3
 

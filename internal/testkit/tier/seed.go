@@ -83,12 +83,17 @@ func Seeds(t testing.TB, count int, atLeast time.Duration) iter.Seq[uint64] {
 // Replay returns a sentence with the command that runs a test again with a seed, from any folder of the module.
 func Replay(t testing.TB, seed uint64) string {
 	name, _, _ := strings.Cut(t.Name(), "/")
-	importPath := "."
+	importPath, tags := ".", "integration"
 	if build, ok := debug.ReadBuildInfo(); ok {
 		importPath = strings.TrimSuffix(build.Path, ".test")
+		for _, setting := range build.Settings {
+			if setting.Key == "-tags" { // a seed of the simulator has another history with fewpartitions
+				tags = setting.Value
+			}
+		}
 	}
-	return fmt.Sprintf("to replay, run: GAMED_TIER=%s GAMED_SEED=%d go test -tags integration -count=1 %s -run '^%s$'",
-		Current(), seed, importPath, name)
+	return fmt.Sprintf("to replay, run: GAMED_TIER=%s GAMED_SEED=%d go test -tags %s -count=1 %s -run '^%s$'",
+		Current(), seed, tags, importPath, name)
 }
 
 var rapidOnce sync.Once
