@@ -48,7 +48,19 @@ var stops = []stop{
 // TestGuestsWhoLeave_FillNoNode: the guests of one address come and go, in each phase of each built-in game, until a small node lets no
 // more in. Then guests of other addresses must get in, and a host must get a complete export. The full tier also tries each place alone.
 func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
-	t.Run("everywhere", func(t *testing.T) { playLeavers(t, stops, 64) }) // they fill 2 MiB between two measurements
+	t.Run("everywhere", func(t *testing.T) {
+		t.Parallel()
+		playLeavers(t, stops, 64) // they fill 2 MiB between two measurements
+	})
+
+	// Guests who stay in memory are charged to their address, which is refused for that. Those of a finished show leave only alarms.
+	t.Run("only alarms", func(t *testing.T) {
+		t.Parallel()
+		if !playLeavers(t, []stop{{topic: finishedShow, event: "join"}}, 28) {
+			t.Error("no guest was refused by the quota of its address")
+		}
+	})
+
 	for i, s := range stops {
 		t.Run(s.name, func(t *testing.T) {
 			tier.Require(t, tier.Full)
@@ -57,7 +69,7 @@ func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
 	}
 }
 
-func playLeavers(t *testing.T, stops []stop, limitMiB int) {
+func playLeavers(t *testing.T, stops []stop, limitMiB int) (hasMetQuota bool) {
 	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %. The newcomers stay, and take about 16 KiB each.
 	// They must not cover that distance by themselves.
 	const contestants, newcomers = 20, 50
@@ -74,7 +86,8 @@ func playLeavers(t *testing.T, stops []stop, limitMiB int) {
 	defer host.Close()
 	prepareShows(t, n, host, v.mintToken("feed", "feed"), contestants)
 
-	t.Logf("%d guests have come and gone", streamLeavers(t, n, stops))
+	guests, hasMetQuota := streamLeavers(t, n, stops)
+	t.Logf("%d guests have come and gone", guests)
 	for i := range newcomers {
 		from := &net.TCPAddr{IP: net.IPv4(127, 2, 0, byte(1+i))}
 		p, err := loginNewGuest(n, from)
@@ -90,6 +103,7 @@ func playLeavers(t *testing.T, stops []stop, limitMiB int) {
 	if rows := countExportedRows(t, host); rows != contestants {
 		t.Errorf("the export has %d rows, want %d", rows, contestants)
 	}
+	return hasMetQuota
 }
 
 // prepareShows leaves a show in each phase, and starts a match of odds.
@@ -135,14 +149,15 @@ func prepareShows(t *testing.T, n *node, host *client.Client, feedToken string, 
 	})
 }
 
-// streamLeavers sends guests until the node has refused them all for a while, or has let in only a trickle for long.
-// It stops early if many have come and left no alarms. Guests that stay in memory are refused before that.
-func streamLeavers(t *testing.T, n *node, stops []stop) (count int64) {
+// streamLeavers sends guests until the node has refused them all for a while. Guests who leave no alarms free their memory again, so they
+// may trickle in forever. Their stream ends when many have come, or some time after the first refusal.
+func streamLeavers(t *testing.T, n *node, stops []stop) (count int64, hasMetQuota bool) {
 	const manyGuests, mostGuests = 10_000, 80_000
 	const steadyAfter = 5 * time.Second // the node needs 2 s to see memory that has become free
 	const longestTrickle = 20 * time.Second
 	firstRefusal := sync.OnceValue(time.Now)
-	var guests atomic.Int64
+	var guests, refusedByQuota atomic.Int64
+	leaveNoAlarms := func() bool { return n.metric("gamed_replica_alarms") < float64(min(guests.Load(), manyGuests))/10 }
 	var lastLogin atomic.Pointer[time.Time]
 	lastLogin.Store(new(time.Now()))
 
@@ -156,9 +171,12 @@ func streamLeavers(t *testing.T, n *node, stops []stop) (count int64) {
 					lastLogin.Store(new(time.Now()))
 					guest := guests.Add(1)
 					p.visitStops(guest, stops)
-					isSteady = guest >= manyGuests && guest%100 == 0 && n.metric("gamed_replica_alarms") < manyGuests/10
+					isSteady = guest >= manyGuests && guest%100 == 0 && leaveNoAlarms()
 				case strings.Contains(err.Error(), "GOAWAY"):
-					isSteady = time.Since(*lastLogin.Load()) > steadyAfter || time.Since(firstRefusal()) > longestTrickle
+					if strings.Contains(err.Error(), "too many guests have come from your address") {
+						refusedByQuota.Add(1)
+					}
+					isSteady = time.Since(*lastLogin.Load()) > steadyAfter || time.Since(firstRefusal()) > longestTrickle && leaveNoAlarms()
 					sleep(t.Context(), 20*time.Millisecond)
 				default:
 					return err
@@ -168,7 +186,7 @@ func streamLeavers(t *testing.T, n *node, stops []stop) (count int64) {
 		})
 	}
 	testkit.Must(t, streams.Wait())
-	return guests.Load()
+	return guests.Load(), refusedByQuota.Load() > 0
 }
 
 // loginNewGuest gets its token from another address than from, as somebody who has hoarded tokens would.
