@@ -6,17 +6,20 @@ import (
 	"time"
 
 	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
 	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 )
 
 // A million timers may be due at midnight. Their entities are loaded in small batches, so that the calls of online players never queue
 // behind many of them.
-const (
-	wakeUpBatch    = 8
-	wakeUpPause    = 4 * time.Millisecond // after each batch, so a node loads at most 2,000 entities a second
-	maxOpenWakeUps = 32                   // a slow store or a busy worker slows the wake-ups down
+var (
+	wakeUpBatch    = knob.New("core: batch of wake-ups", 8, 1)
+	maxOpenWakeUps = knob.New("core: open wake-ups", 32, 1) // a slow store or a busy worker slows the wake-ups down
 )
+
+// wakeUpPause follows each batch, so a node loads at most 2,000 entities a second.
+const wakeUpPause = 4 * time.Millisecond
 
 // waker loads the evicted entities whose alarms are due.
 type waker struct {
@@ -37,7 +40,7 @@ func (k *waker) wakeBatch() (pause time.Duration) {
 	if c.isFailingOver() || c.Partitions.StoreFailure() != nil { // without a store, nothing could be evicted again
 		return wait.AlignToTick(wait.Tick)
 	}
-	if k.open.Load() >= maxOpenWakeUps {
+	if maxOpenWakeUps.IsReached(int(k.open.Load())) {
 		return wakeUpPause
 	}
 
@@ -45,16 +48,16 @@ func (k *waker) wakeBatch() (pause time.Duration) {
 	activate := k.activate
 	count := 0
 	for range shard.Partitions {
-		count += c.Partitions.LoadDue(k.partition, now, wakeUpBatch-count, activate)
+		count += c.Partitions.LoadDue(k.partition, now, wakeUpBatch.Value()-count, activate)
 		k.partition = (k.partition + 1) % shard.Partitions
-		if count == wakeUpBatch {
+		if wakeUpBatch.IsReached(count) {
 			break
 		}
 	}
 	k.open.Add(int64(count))
 
 	switch level := c.opt.Memory.Level(); {
-	case count < wakeUpBatch || level >= budget.Short:
+	case count < wakeUpBatch.Value() || level >= budget.Short:
 		return wait.AlignToTick(wait.Tick)
 	case level == budget.Tight:
 		return 5 * wakeUpPause

@@ -131,7 +131,7 @@ func (a *connectionAudit) collect(round uint64, table *shard.Table) {
 			}
 		case *room.Entity:
 			topic := audit.TopicHash(envelope.TopicOf(at.Key))
-			return e.EachSocket(at.From, shard.WalkSlice, func(gateway envelope.NodeID, conn uint64) {
+			return e.EachSocket(at.From, shard.WalkSlice.Value(), func(gateway envelope.NodeID, conn uint64) {
 				collector.Add(gateway, audit.Rooms, at.Partition, audit.SocketHash(conn, topic))
 			})
 		}
@@ -222,7 +222,7 @@ func checkSockets(w *shard.Worker, at shard.Visit, gateway shard.NodeID, check *
 			w.WithEntity(at.Key, func(shard.Entity) { cost = e.CheckSockets(w, gateway) })
 		}
 	}
-	return min(cost, shard.WalkSlice-1) // a roll call cannot be continued
+	return min(cost, shard.WalkSlice.Value()-1) // a roll call cannot be continued
 }
 
 func (a *connectionAudit) reportPending(report func(pending.Work)) {

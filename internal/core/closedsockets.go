@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
 	"gamed/internal/entity/audit"
 	"gamed/internal/entity/stream"
@@ -28,7 +29,7 @@ type closedInRoom struct {
 }
 
 // closedSocketsPage is the number of sockets in one message.
-const closedSocketsPage = 500
+var closedSocketsPage = knob.New("core: page of closed sockets", 500, 1)
 
 // take replaces the sockets of the last round, and adds the new ones to sums. It does not wait for the relays.
 func (s *closedSockets) take(c *Core, sums *audit.Sums) {
@@ -63,7 +64,7 @@ func (s *closedSockets) report(router *shard.Router, partitions shard.PartitionS
 	s.mu.Unlock()
 
 	for _, room := range rooms {
-		for names := range slices.Chunk(slices.Collect(sched.Keys(room.conns)), closedSocketsPage) {
+		for names := range slices.Chunk(slices.Collect(sched.Keys(room.conns)), max(closedSocketsPage.Clamp(len(room.conns)), 1)) {
 			page := stream.SocketsClosed{Node: router.Self(), Conns: make(stream.MemberConns, len(names))}
 			for _, name := range names {
 				page.Conns[name] = room.conns[name]

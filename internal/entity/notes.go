@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -131,14 +132,13 @@ func (r *Runtime) AnswerDeferredCall(now time.Time, to part.Caller, a part.Reply
 }
 
 // An entity asks only a few callers at a time to acknowledge their outcomes, because all acknowledgements arrive in its mailbox.
-const (
-	maxAsksAtOnce = 64
-	askPause      = 5 * time.Millisecond
-)
+var maxAsksAtOnce = knob.New("outcome: batch of callers to ask", 64, 1)
+
+const askPause = 5 * time.Millisecond // between two batches
 
 // serveDueCallers asks callers to acknowledge their outcomes, and times out the deferred calls that got no reply.
 func (r *Runtime) serveDueCallers(w *shard.Worker) {
-	for range maxAsksAtOnce {
+	for asked := 0; !maxAsksAtOnce.IsReached(asked); asked++ {
 		due, ok := r.ledger.PopDue(w.Now(), r.IsAwaitingResults(), r.Sender())
 		if !ok {
 			break

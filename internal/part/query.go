@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/base/knob"
 )
 
 // Query has the arguments of a scatter-gather read over a room's player parts; see [TallyRequest].
@@ -20,8 +22,9 @@ const (
 	ScanEnd      = 1 << 48  // above all positions, and small enough for clients whose numbers are floats
 	MaxPageBytes = 96 << 10 // total size of the rows in a page
 	MaxRowBytes  = 64 << 10
-	maxPageRows  = 2000
 )
+
+var maxPageRows = knob.New("scan: rows in a page", 2000, 1)
 
 // ScanPosition returns a player's place in a scan. It does not depend on partitions, so a scan survives moves.
 func ScanPosition(player string) uint64 { return xxhash.Sum64String(player) >> 16 }
@@ -46,7 +49,7 @@ func (p Page) merged(o Page) Page {
 	bytes := 0
 	for i, row := range sum.Rows {
 		bytes += len(row.Text)
-		isFull := bytes > MaxPageBytes || i >= maxPageRows
+		isFull := bytes > MaxPageBytes || maxPageRows.IsReached(i)
 		if sum.CutAt != 0 && row.Position >= sum.CutAt {
 			return Page{Rows: sum.Rows[:i], CutAt: sum.CutAt}
 		}

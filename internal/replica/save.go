@@ -211,7 +211,8 @@ func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change
 	if u.kind <= allChanges {
 		before := u.changes.Len()
 		u.changes.AddEncoded(change)
-		if len(change) >= minCompactedChange && before > 0 && before <= 8*len(change) { // so the work is in proportion to this change
+		// The last condition keeps the work in proportion to this change.
+		if before > 0 && minCompactedChange.IsReached(len(change)) && before <= 8*len(change) {
 			u.changes.Compact()
 		}
 		u.version = r.version
@@ -221,7 +222,7 @@ func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change
 
 // minCompactedChange is the size in bytes from which a change triggers a compaction of its entity's buffered changes, which drops
 // overwritten values. Otherwise a ticking room would queue its state 20 times for each write.
-const minCompactedChange = 4 << 10
+var minCompactedChange = knob.New("store: bytes of a change that compacts", 4<<10, 16)
 
 // queueWholeStateForWrite records that an entity's full state, not only its changes, has to be written to the store.
 func (p *partition) queueWholeStateForWrite(r *Record) {
@@ -355,12 +356,13 @@ func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
 }
 
 // One call of Store.Save gets whole partitions, until one of these limits is reached.
-const (
-	saveBytes = 8 << 20
-	saveShare = 128 // or this fraction of the node's memory: a batch is in memory several times while it is written
+var (
+	saveRecords = knob.New("store: batch of records", 4096, 1)
+	saveBytes   = knob.New("store: bytes in a batch", 8<<20, 64)
 )
 
-var saveRecords = knob.New("store: batch of records", 4096, 1)
+// saveShare limits a batch to this fraction of the node's memory too, because it is in memory several times while it is written.
+const saveShare = 128
 
 // takeBatchesToWrite returns the batches to write next: those of the urgent partitions, or of all that have changed. It starts after
 // afterPartition.
@@ -388,7 +390,7 @@ func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition u
 		if !chosen.Has(partitionID) {
 			continue
 		}
-		if saveRecords.IsReached(records) || bytes >= min(saveBytes, ps.opt.Memory.Share(saveShare)) {
+		if saveRecords.IsReached(records) || saveBytes.IsReached(bytes) || bytes >= ps.opt.Memory.Share(saveShare) {
 			ps.wakeStoreWriter(partitionID, atOnce)
 		} else if b := ps.takeBatchToWrite(partitionID); b != nil {
 			batches = append(batches, b)

@@ -17,7 +17,8 @@ import (
 // SnapshotInterval is how often SendSnapshots must be called while it returns true.
 const SnapshotInterval = 20 * time.Millisecond
 
-const snapshotBytesPerInterval = 512 << 10 // bytes of whole states sent per SnapshotInterval, to all catching-up nodes together
+// snapshotBytesPerInterval limits the whole states that are sent per SnapshotInterval, to all catching-up nodes together.
+var snapshotBytesPerInterval = knob.New("replica: bytes in a step of the snapshots", 512<<10, 2<<10)
 
 // maxTransfer limits the bytes of changes that wait behind a large state. With more, the state is sent again instead.
 var maxTransfer = knob.New("replica: bytes behind a snapshot", 4<<20, 256)
@@ -144,7 +145,7 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 	}
 	if now := ps.opt.Now(); now.Sub(ps.budgetRenewedAt) >= SnapshotInterval {
 		ps.budgetRenewedAt = now
-		ps.snapshotBudget = min(ps.snapshotBudget-int(ps.unpaidBytes.Swap(0)), 0) + snapshotBytesPerInterval
+		ps.snapshotBudget = min(ps.snapshotBudget-int(ps.unpaidBytes.Swap(0)), 0) + snapshotBytesPerInterval.Value()
 	}
 	if ps.opt.IsBusy != nil && ps.opt.IsBusy() {
 		ps.snapshotBudget = min(ps.snapshotBudget, 0)
@@ -175,7 +176,7 @@ func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	ps := p.parent
 	weight, isPaused := ps.fillingCost(f)
 	for f.phase == streamCatchingUp && f.hasQueuedWork() {
-		isPaced := isPaused || ps.snapshotBudget <= 0 && weight > 0
+		isPaced := isPaused || weight > 0 && snapshotBytesPerInterval.IsReached(snapshotBytesPerInterval.Value()-ps.snapshotBudget)
 		if isPaced || maxRequestedSnapshots.IsReached(f.requested) || !ps.opt.HasSendCapacity(f.node) {
 			return true
 		}
@@ -249,7 +250,7 @@ func (ps *Partitions) recordFetchedSize(bytes int) {
 }
 
 func (ps *Partitions) updateFetchedSize(bytes int) {
-	ps.fetchedSize.Store(max((7*ps.fetchedSize.Load()+int64(min(bytes, snapshotBytesPerInterval)))/8, minFetchedSize))
+	ps.fetchedSize.Store(max((7*ps.fetchedSize.Load()+int64(min(bytes, snapshotBytesPerInterval.Value())))/8, minFetchedSize))
 }
 
 // sendOrFetchSnapshot sends the state of an entity to a follower, or first requests it from the entity's worker or the store. It returns

@@ -62,7 +62,7 @@ type unconfirmedPushes struct {
 // TCP's slow start, a batch is twice as large as the last one, unless that took more than repairStepBytes. A loss starts over.
 var repairBatchSize = knob.New("room: batch of repairs", 256, 1)
 
-const repairStepBytes = 256 << 10
+var repairStepBytes = knob.New("room: bytes in a batch of repairs", 256<<10, 16)
 
 // send numbers a message for some members on one node, and sends it. Without receivers it is for all of them.
 func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers ...*member) {
@@ -201,7 +201,7 @@ func (rs *receipts) runDue(now time.Time) {
 	}
 	rs.repairAt.Stop()
 	count := 2 * rs.lastBatch
-	if rs.sentBytes > repairStepBytes {
+	if repairStepBytes.IsExceeded(rs.sentBytes) {
 		count = rs.lastBatch / 2
 	}
 	count = repairBatchSize.Clamp(min(max(count, 1), len(rs.repairs)))

@@ -287,8 +287,8 @@ func BenchmarkAudit(b *testing.B) {
 	table := &shard.Table{Nodes: []shard.NodeID{copyNode, far}}
 	collector := audit.NewCollector(1, table, table.OwnedBy(copyNode))
 
-	for from := 0; b.Loop(); from = (from + shard.WalkSlice) % (r.members.Len() - shard.WalkSlice) {
-		r.EachSocket(from, shard.WalkSlice, func(gateway envelope.NodeID, conn uint64) {
+	for from := 0; b.Loop(); from = (from + shard.WalkSlice.Value()) % (r.members.Len() - shard.WalkSlice.Value()) {
+		r.EachSocket(from, shard.WalkSlice.Value(), func(gateway envelope.NodeID, conn uint64) {
 			collector.Add(gateway, audit.Rooms, 0, audit.SocketHash(conn, 1))
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/base/budget"
+	"gamed/internal/base/knob"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/wire"
@@ -14,8 +15,9 @@ import (
 
 // In one piece, a large view would overflow a socket's send queue. So the room sends it in steps, and asks the member's relay for a receipt
 // after each. The next step follows unless the receipt says that the member is behind. See docs/adr/0186.
+var transferStepBytes = knob.New("room: bytes in a step of a view", 32<<10, 1)
+
 const (
-	transferStepBytes    = 32 << 10
 	transferStepInterval = 25 * time.Millisecond // at least so long between two steps
 	maxTransferPollDelay = time.Second           // between two requests for a receipt, while a member is behind
 )
@@ -88,7 +90,7 @@ func (r *Entity) beginTransfers(now time.Time, diff viewDiff, members []*member)
 // sendTransferStep sends the chunks of one step, and returns the index of the first one that is left.
 func (r *Entity) sendTransferStep(chunks [][]byte, first int, members []*member) (next int) {
 	next = first
-	for size := 0; next < len(chunks) && size < transferStepBytes; next++ {
+	for size := 0; next < len(chunks) && !transferStepBytes.IsReached(size); next++ {
 		size += len(chunks[next])
 	}
 

@@ -95,7 +95,7 @@ func TestTransfer_SlowMemberDelaysNoOther(t *testing.T) {
 
 		p.runFor(time.Second)
 		p.call("bob", "step")
-		if p.tickOf("bob") != 1 || p.bytes["ann"] > 2*transferStepBytes {
+		if p.tickOf("bob") != 1 || p.bytes["ann"] > 2*transferStepBytes.Value() {
 			t.Fatalf("bob has tick %d and ann %d bytes, want 1 and one step", p.tickOf("bob"), p.bytes["ann"])
 		}
 
@@ -121,7 +121,7 @@ func TestTransfer_KeepsItsPaceWithoutBacklog(t *testing.T) {
 	runLargeWorld(t, func(t *testing.T, p *pacedRelay) {
 		p.call("ann", "join")
 		p.runFor(4*transferStepInterval - time.Millisecond)
-		if got := p.bytes["ann"]; got < 3*transferStepBytes || got > 4*transferStepBytes*3/2 || p.tickOf("ann") >= 0 {
+		if got := p.bytes["ann"]; got < 3*transferStepBytes.Value() || got > 4*transferStepBytes.Value()*3/2 || p.tickOf("ann") >= 0 {
 			t.Errorf("%d bytes were sent in four intervals, want about four steps", got)
 		}
 	})
@@ -190,7 +190,7 @@ func TestTransfer_MemberWhoIsBehindSkipsDeltas(t *testing.T) {
 
 		p.behind = nil
 		p.runFor(2 * maxTransferPollDelay)
-		if got := p.bytes["ann"] - before; p.tickOf("ann") != p.tickOf("bob") || got > transferStepBytes {
+		if got := p.bytes["ann"] - before; p.tickOf("ann") != p.tickOf("bob") || got > transferStepBytes.Value() {
 			t.Errorf("ann has tick %d after %d bytes, want bob's %d by deltas", p.tickOf("ann"), got, p.tickOf("bob"))
 		}
 	})

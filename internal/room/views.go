@@ -177,7 +177,7 @@ func (r *Entity) reserveMemory(change viewChange) bool {
 	if change.old != nil {
 		growth -= len(change.old.Bytes)
 	}
-	return growth < transferStepBytes || r.deps.Memory.TryGrow(growth)
+	return growth < transferStepBytes.Value() || r.deps.Memory.TryGrow(growth)
 }
 
 // sendViewDiffs sends the members the differences to their views. computeView writes a member's view to Local.view.

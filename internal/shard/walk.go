@@ -3,11 +3,12 @@ package shard
 import (
 	"slices"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
 )
 
 // WalkSlice is about the number of entities and their items that a worker visits before it handles other messages again.
-const WalkSlice = 1024
+var WalkSlice = knob.New("worker: slice of a walk", 1024, 1)
 
 // Visit is one step of [Workers.Walk].
 type Visit struct {
@@ -63,7 +64,7 @@ func (k *walk) step(w *Worker) {
 		k.visitFrom(w, next)
 		return
 	}
-	for cost := 0; cost < WalkSlice && len(k.partitions) > 0; {
+	for cost := 0; len(k.partitions) > 0 && !WalkSlice.IsReached(cost); {
 		slot := w.byPartition[k.partitions[0]]
 		k.partitions = k.partitions[1:]
 		for ; slot != nil; slot = slot.next {
@@ -79,7 +80,7 @@ func (k *walk) visitFrom(w *Worker, c walkCursor) (items int) {
 
 	w.cursor.markProgress()
 	items = k.visit(w, Visit{Key: c.slot.key, Partition: c.slot.partition, Entity: c.slot.entity, From: c.from})
-	if items == WalkSlice {
+	if WalkSlice.IsReached(items) {
 		k.unfinished = append(k.unfinished, walkCursor{slot: c.slot, from: c.from + items})
 	}
 	return items

@@ -65,14 +65,14 @@ func TestWalk_HandlesMessagesBetweenSlices(t *testing.T) {
 
 	var chosen PartitionSet
 	chosen.Add(PartitionOf("chat/large"))
-	const members = 2*WalkSlice + 1
+	members := 2*WalkSlice.Value() + 1
 	others := 0
 	visits := walkAll(ws, chosen, func(w *Worker, at Visit) int {
-		if at.From != others*WalkSlice {
-			t.Errorf("From = %d after %d other tasks, want %d", at.From, others, others*WalkSlice)
+		if at.From != others*WalkSlice.Value() {
+			t.Errorf("From = %d after %d other tasks, want %d", at.From, others, others*WalkSlice.Value())
 		}
 		w.Later(func(*Worker) { others++ })
-		return min(WalkSlice, members-at.From)
+		return min(WalkSlice.Value(), members-at.From)
 	})
 	if got := visits["chat/large"]; got != 3 {
 		t.Errorf("visits = %d, want 3", got)

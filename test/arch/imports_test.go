@@ -32,7 +32,7 @@ var only = map[string]struct {
 	why     string
 }{
 	"protocol":         {nil, "it is only the vocabulary of games and clients"},
-	"internal/wire":    {[]string{"protocol", "internal/wire"}, "clients link it"},
+	"internal/wire":    {[]string{"protocol", "internal/wire", "internal/base/knob"}, "clients link it"},
 	"protocol/payload": {[]string{"protocol", "internal/wire", "internal/part/codec"}, "clients link it"},
 	"internal/config":  {[]string{"internal/config", "internal/base/address"}, "it is a leaf, so that every command and test can have it"},
 	"game":             {[]string{"protocol", "internal/wire", "internal/part"}, "the API for game authors must not expose the server"},

@@ -152,7 +152,7 @@ func (private) G(part.Game)
 func TestClient_ImportsNothingOfTheServer(t *testing.T) {
 	allowed := []string{"client", "protocol", "protocol/payload", "internal/wire", "internal/wire/delta", "internal/part/codec",
 		"internal/base/limit", "internal/base/retry", "internal/base/sched", "internal/base/wait", "internal/base/wsclient",
-		"internal/base/address"}
+		"internal/base/address", "internal/base/knob"}
 
 	pkgs := parse(t, root)
 	for _, name := range allowed {

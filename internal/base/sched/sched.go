@@ -13,12 +13,14 @@
 //	any other blocking call  sched.Block
 //	range m                  range sched.Range(m), if the order has any effect
 //	rand.IntN(n)             sched.Rand().IntN(n)
+//	runtime.GOMAXPROCS(0)    sched.Cores()
 //
 // A test in test/arch enforces this. Mutexes and atomics need no wrapper, but a goroutine must not block while it holds a mutex.
 package sched
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -76,6 +78,16 @@ func Work() {
 		installed.Work()
 	}
 }
+
+// Cores returns the number of goroutines that can run at once. In a simulation it does not depend on the machine.
+func Cores() int {
+	if installed != nil {
+		return simulatedCores
+	}
+	return runtime.GOMAXPROCS(0)
+}
+
+const simulatedCores = 3
 
 // Pool is a [sync.Pool] that reuses nothing in a simulation, because the garbage collector empties a pool at random moments.
 type Pool struct{ sync.Pool }

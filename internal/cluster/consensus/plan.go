@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/cluster/health"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/shard"
@@ -43,6 +44,9 @@ const (
 	entitiesMovedPerTable = 6000
 	minMovesPerTable      = 16
 )
+
+// maxMovesPerTable limits the batch further in a simulation, whose partitions are nearly empty.
+var maxMovesPerTable = knob.New("consensus: batch of moves", entitiesMovedPerTable, shard.Partitions/16)
 
 // tableDraft is the next table while it is being planned.
 type tableDraft struct {
@@ -310,6 +314,7 @@ func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 func (d *tableDraft) repairOrRebalanceAssignments(mayRebalance bool) (shouldPropose bool) {
 	d.computeTargetPlacement()
 	d.movesLeft = max(minMovesPerTable, entitiesMovedPerTable/max(d.machine.entitiesPerPartition, 1))
+	d.movesLeft = maxMovesPerTable.Clamp(d.movesLeft)
 	if d.updateAssignments((*assignmentDraft).repairAfterFailures) || d.isUrgent {
 		d.Settled = false
 		return true

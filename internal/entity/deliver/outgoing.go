@@ -30,7 +30,7 @@ func (q *sendQueue) path(out Outbox) resend.Path {
 }
 
 // batchBytes limits the payloads of one batch. Only its last message may exceed it.
-const batchBytes = 64 << 10
+var batchBytes = knob.New("deliver: bytes in a batch", 64<<10, 16)
 
 // batchMessages limits the time for which a batch occupies its receiver.
 var batchMessages = knob.New("deliver: batch of messages", 128, 1)
@@ -139,7 +139,7 @@ func (p *Endpoint) scheduleResend(q *sendQueue) {
 // sendBatch sends the oldest messages of a queue in one envelope.
 func (p *Endpoint) sendBatch(q *sendQueue, now time.Time, ownKey string, out Outbox) {
 	n := 0
-	for size := 0; n < batchMessages.Clamp(len(q.list)) && size < batchBytes; n++ {
+	for size := 0; n < batchMessages.Clamp(len(q.list)) && !batchBytes.IsReached(size); n++ {
 		size += len(q.list[n].Payload)
 	}
 	out.Route(envelope.Pack(q.key, &Batch{Sender: ownKey, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))

@@ -90,11 +90,11 @@ const (
 // MaxPerCaller limits the cached replies for one caller.
 var MaxPerCaller = knob.New("outcome: replies for one caller", 1024, 4)
 
-// A caller is asked to acknowledge its cached replies after AskDelay, or as soon as askEvery new calls of it are recorded.
-const (
-	AskDelay = time.Second
-	askEvery = 64
-)
+// AskDelay is the time after which a caller is asked to acknowledge its cached replies.
+const AskDelay = time.Second
+
+// askEvery is the number of new calls after which their caller is asked at once.
+var askEvery = knob.New("outcome: calls before the caller is asked", 64, 2)
 
 // Len returns the number of recorded calls.
 func (l *Ledger) Len() int {
@@ -172,7 +172,7 @@ func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
 	l.bytes += note.sizeInBytes()
 
 	dueAt := now.Add(AskDelay)
-	if c.sinceAsked >= askEvery || c.bytes >= maxBytesPerCaller/4 {
+	if askEvery.IsReached(c.sinceAsked) || c.bytes >= maxBytesPerCaller/4 {
 		dueAt = now
 	}
 	c.timer.SetIfEarlier(dueAt)

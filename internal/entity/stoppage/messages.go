@@ -3,6 +3,7 @@ package stoppage
 import (
 	"time"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 )
@@ -67,7 +68,7 @@ type EndedSocket struct {
 }
 
 // MaxEndedSockets is the number of EndedSockets in one ClockReply.
-const MaxEndedSockets = 2000
+var MaxEndedSockets = knob.New("relay: page of ended sockets", 2000, 1)
 
 // CallBarrier finds out whether a socket's open calls have reached their handlers. A client can keep a call open, for example one that the
 // game defers, but it cannot hold up a barrier. The barrier follows the calls through the same queues: to the player, on to the room if

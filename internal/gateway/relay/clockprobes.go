@@ -54,7 +54,7 @@ func (r *relayWorker) answerClockProbe(p *pendingClockProbe) {
 	ended := r.ensureEndedSockets(now, p.Topic)
 	ended.probedAt = now
 	unknown := ended.list[len(ended.list)-int(min(ended.lastNumber-min(p.EndedAfter, ended.lastNumber), uint64(len(ended.list)))):]
-	page := unknown[:min(len(unknown), stoppage.MaxEndedSockets)]
+	page := unknown[:stoppage.MaxEndedSockets.Clamp(len(unknown))]
 	for _, s := range page {
 		item := stoppage.EndedSocket{Member: s.member, Conn: s.conn, WasSentAway: s.wasSentAway}
 		p.answer.Ended = append(p.answer.Ended, item)

@@ -53,7 +53,7 @@ func TestCork_DelaysNoOtherPush(t *testing.T) {
 func TestCork_CrowdSharesFramesAtOnce(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		var all []*socket
-		for i := range uint64(largeRoomMembers) {
+		for i := range uint64(largeRoomMembers.Value()) {
 			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
 		}
 		g.relays.Handle(pushOfClass(1, part.ClassCorked))

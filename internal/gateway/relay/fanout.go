@@ -6,15 +6,17 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 )
 
-const (
-	socketsPerWriter = 256 // waking another core pays off for this many sockets: about 2 ms of work
-	socketsPerYield  = 32  // sockets that a goroutine writes to before it yields. A reply may wait that long at each hop
-)
+// socketsPerWriter is the number of sockets for which waking another core pays off: about 2 ms of work.
+var socketsPerWriter = knob.New("relay: sockets for one writer", 256, 1)
+
+// socketsPerYield is the number of sockets that a goroutine writes to before it yields. A reply may wait that long at each hop.
+var socketsPerYield = knob.New("relay: sockets between two yields", 32, 1)
 
 // flushBatch sends a batch to every member. All get the same bytes, except those who must not get some push.
 func (r *relayWorker) flushBatch() {
@@ -48,7 +50,10 @@ func (r *relayWorker) flushBatch() {
 }
 
 func countWriters(cores int, members []*subscriber) int {
-	return max(min(cores, len(members)/socketsPerWriter), 1)
+	if !socketsPerWriter.IsReached(len(members) / 2) {
+		return 1
+	}
+	return min(cores, len(members)/socketsPerWriter.Value())
 }
 
 func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
@@ -64,13 +69,14 @@ func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
 // writeParallel spreads the writes over several cores, because nearly all the time goes to the kernel. It returns when all are done. So
 // each socket gets its pushes in order, and the members need no lock. It begins at a random position, so that nobody is always last.
 func writeParallel(members []*subscriber, writers int, write func(chunks iter.Seq[[]*subscriber])) {
-	chunks := (len(members) + socketsPerYield - 1) / socketsPerYield
+	size := socketsPerYield.Clamp(len(members))
+	chunks := (len(members) + size - 1) / size
 	first := sched.Rand().IntN(chunks)
 	var taken atomic.Int64
 	take := func(yield func([]*subscriber) bool) {
 		for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
-			from := (first + n) % chunks * socketsPerYield
-			if !yield(members[from:min(from+socketsPerYield, len(members))]) {
+			from := (first + n) % chunks * size
+			if !yield(members[from:min(from+size, len(members))]) {
 				return
 			}
 			runtime.Gosched() // all cores are busy writing, and the first members' calls are already arriving

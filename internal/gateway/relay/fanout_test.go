@@ -13,7 +13,7 @@ import (
 func TestFanout_OneWriteForCrowd(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		var all []*socket
-		for i := range uint64(largeRoomMembers) {
+		for i := range uint64(largeRoomMembers.Value()) {
 			all = append(all, batch.attach(fmt.Sprint("p", i), i+1, 0))
 		}
 		for offset := range uint64(3) { // the burst lasts longer than one wait
@@ -43,7 +43,7 @@ func TestFanout_LargeRoomUsesSeveralCores(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.relays.cores = 3
 		var all []*socket
-		for i := range uint64(4*socketsPerWriter + 7) {
+		for i := range uint64(4*socketsPerWriter.Value() + 7) {
 			all = append(all, batch.attach(fmt.Sprint("p", i), i+1, 0))
 		}
 

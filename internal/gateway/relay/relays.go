@@ -11,7 +11,6 @@ import (
 	"cmp"
 	"iter"
 	"math"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,7 +78,7 @@ var maxQueuedPushes = knob.New("relay: queued pushes of one topic", 1024, 4) // 
 
 // New starts n relay goroutines. Close stops them. countLost counts the messages that could not be queued or sent.
 func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) *Relays {
-	rs := &Relays{lookup: lookup, router: router, countLost: countLost, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
+	rs := &Relays{lookup: lookup, router: router, countLost: countLost, cores: sched.Cores(), gaps: map[string]bool{}}
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
 		box.Quota = maxQueuedPushes

@@ -106,10 +106,12 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 // A push to a large room waits for the pushes that follow it, such as further chat lines of the same burst. A push that comes a moment too
 // late costs another write to every socket, and writing to so many takes 50 ms or more.
 const (
-	largeRoomMembers = 4096                  // members on this node
 	coalesceDelay    = 10 * time.Millisecond // a burst is over after this time without a push
 	maxCoalesceWaits = 4                     // so a push waits for less time than a second write would take
 )
+
+// largeRoomMembers is the number of members on this node from which a room is large.
+var largeRoomMembers = knob.New("relay: members before pushes are coalesced", 4096, 2)
 
 // awaitEndOfBurst appends further items to batch, for as long as pushes to large rooms keep coming. Corked pushes do not wait here,
 // because they must reach the sockets before the players' own pushes do.
@@ -129,7 +131,7 @@ func (r *relayWorker) hasLargeBroadcast(items []relayItem) bool {
 		if e.Kind != envelope.Push || e.Receivers() != "" {
 			continue
 		}
-		if rl := r.topics[e.Topic]; rl != nil && len(rl.members) >= largeRoomMembers && !areAllCorked(e) {
+		if rl := r.topics[e.Topic]; rl != nil && largeRoomMembers.IsReached(len(rl.members)) && !areAllCorked(e) {
 			return true
 		}
 	}

@@ -6,14 +6,17 @@ import (
 	"slices"
 	"strconv"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/part"
 )
 
 const (
-	chunkBytes      = 48 << 10 // a client's frame may have 64 KiB
-	maxChunks       = 128      // beyond this, a lagging follower gets a snapshot (entry log), or durable messages wait (report log)
+	maxChunks       = 128 // beyond this, a lagging follower gets a snapshot (entry log), or durable messages wait (report log)
 	maxMessageBytes = 1 << 20
 )
+
+// chunkBytes limits a chunk, and a batch of them. A client's frame may have 64 KiB.
+var chunkBytes = knob.New("branch: bytes in a chunk", 48<<10, 64)
 
 // chunkLog is a log of messages, split into chunks. A reader's position is the id of the last chunk that it has received. Ids are random.
 // With sequence numbers, a writer rolled back by a power cut would reuse ids for different messages, undetected.
@@ -65,7 +68,7 @@ func (f *chunkLog) appendMessage(c *part.Context, message []byte) {
 	if len(message) > maxMessageBytes {
 		panic(fmt.Sprintf("game: a cue has %d bytes, the limit is %d: keep large state in tables", len(message), maxMessageBytes))
 	}
-	for piece := range slices.Chunk(message, chunkBytes) {
+	for piece := range slices.Chunk(message, chunkBytes.Value()) {
 		message = message[len(piece):]
 		f.IDs = append(f.IDs, newID(c))
 		saveToTable(c, chunksTable, chunkKey(f.endPosition()), chunk{piece, len(message) == 0})
@@ -104,7 +107,7 @@ func (f *chunkLog) readBatch(c *part.Context, at logPosition, restartPosition fu
 	for _, id := range f.IDs[first:] {
 		next, _ := loadFromTable[chunk](c, chunksTable, chunkKey(id))
 		size += len(next.Bytes)
-		if size > chunkBytes {
+		if chunkBytes.IsExceeded(size) {
 			break
 		}
 		b.Until = id

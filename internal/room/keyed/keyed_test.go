@@ -58,7 +58,7 @@ func TestSet_MatchesSortedMapWithCopy(t *testing.T) {
 				return true
 			})
 
-			rank, most := 1+random.IntN(n+9), 1+random.IntN(2*pageSize)
+			rank, most := 1+random.IntN(n+9), 1+random.IntN(2*pageSize.Value())
 			isSame := func(a part.Entry, b *part.Entry) bool { return compareByRank(&a, b) == 0 }
 			if !slices.EqualFunc(set.Range("t", rank, most), want[min(rank-1, n):min(rank-1+most, n)], isSame) {
 				t.Fatalf("round %d: the %d entries from rank %d on are wrong", round, most, rank)

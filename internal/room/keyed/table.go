@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/part"
 	"gamed/internal/room/smallmap"
 )
@@ -18,7 +19,7 @@ type sortedTable struct {
 }
 
 // pageSize is the number of entries at which a page is split.
-const pageSize = 512
+var pageSize = knob.New("room: page of a sorted table", 512, 2)
 
 func compareByRank(a, b *part.Entry) int {
 	if a.Score != b.Score {
@@ -46,8 +47,9 @@ func (t *sortedTable) insert(e *part.Entry) {
 	page, i, _ := t.findPosition(e)
 	p := slices.Insert(t.pages[page], i, e)
 	t.pages[page] = p
-	if len(p) == pageSize {
-		t.pages = slices.Replace(t.pages, page, page+1, slices.Clone(p[:pageSize/2]), slices.Clone(p[pageSize/2:]))
+	if pageSize.IsReached(len(p)) {
+		half := len(p) / 2
+		t.pages = slices.Replace(t.pages, page, page+1, slices.Clone(p[:half]), slices.Clone(p[half:]))
 	}
 }
 
@@ -57,7 +59,7 @@ func (t *sortedTable) remove(e *part.Entry) {
 	p := slices.Delete(t.pages[page], i, i+1)
 	t.pages[page] = p
 
-	if page > 0 && len(t.pages[page-1])+len(p) < pageSize/2 { // rising scores would leave a trail of nearly empty pages
+	if page > 0 && len(t.pages[page-1])+len(p) < pageSize.Value()/2 { // rising scores would leave a trail of nearly empty pages
 		t.pages[page-1] = append(t.pages[page-1], p...)
 		p = nil
 	}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"gamed/internal/base/knob"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -27,7 +28,6 @@ const (
 
 const (
 	maxView        = 4 << 20                  // bytes
-	maxChunkBytes  = 16 << 10                 // of the changes in one push, unless one text is longer
 	maxChunkValues = protocol.MaxValues - 100 // the rest is for the frame and the payload's other keys
 	manyEntries    = 16                       // changes in a list or map with more entries are encoded as rows; see rowGroup
 	minRowObjects  = 3                        // rows are also used if at least this many objects in a list or map have changed
@@ -35,6 +35,9 @@ const (
 	maxRowBytes    = 128 // of the values in one row
 	maxRowValues   = 16
 )
+
+// maxChunkBytes limits the changes in one push, unless one text is longer.
+var maxChunkBytes = knob.New("delta: bytes in a push", 16<<10, 32)
 
 // View is an encoded value. Its bytes never change.
 type View struct {
@@ -118,7 +121,7 @@ func changesThatFit(ends []changeEnd, start int) (n, end int) {
 	end = start
 	for values := 0; n < len(ends); n++ {
 		values += ends[n].values
-		if n > 0 && (values > maxChunkValues || ends[n].at-start > maxChunkBytes) {
+		if n > 0 && (values > maxChunkValues || maxChunkBytes.IsExceeded(ends[n].at-start)) {
 			break
 		}
 		end = ends[n].at
@@ -205,7 +208,7 @@ func (d *Differ) emitWholeValue(value []byte) {
 	d.beginChange(2)
 	var values int
 	d.changes, values = appendCompacted(d.changes, value)
-	if values+at.count < maxChunkValues && len(value) <= maxChunkBytes {
+	if values+at.count < maxChunkValues && !maxChunkBytes.IsExceeded(len(value)) {
 		d.finishChange(values)
 		return
 	}
