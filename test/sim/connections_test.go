@@ -254,6 +254,7 @@ type denScene struct {
 
 func (w *world) startDen(nodes, copies int) denScene {
 	w.hasAudit = true
+	w.setBound(shard.WalkSlice, shard.WalkSlice.Min)
 	w.buildCluster(nodes, copies, true, "memory")
 	w.awaitFullMesh()
 	key := envelope.RoomKey("den:0")
@@ -515,6 +516,7 @@ func TestSimConnections(t *testing.T) {
 	seeds(t, 2, 2, func(w *world) {
 		r := w.rnd
 		w.hasAudit = true
+		w.setBound(shard.WalkSlice, 2) // a den has four members
 		w.slow = step << r.IntN(4)
 		nodes := 3 + r.IntN(3)
 		menu := []string{"kill A", "kill A dark", "drain A", "move A", "pause", "pause", "lose A B", "clog A", "split", "mend"}

@@ -102,6 +102,7 @@ func (s *scheduler) Work() {
 	}
 
 	n.w.handled++
+	n.w.checkProgress()
 	if wait := n.useCPU() - n.w.now(); wait > 0 {
 		sched.Sleep(wait)
 	}

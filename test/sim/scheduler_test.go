@@ -18,6 +18,7 @@ type scheduler struct {
 	tickets uint64
 	onTurn  func() // called when a goroutine of a node wakes up; may be nil
 	current *node  // the process of the running goroutine; nil for the test's own code
+	instant instant
 	wake    chan struct{}
 	stop    chan struct{}
 

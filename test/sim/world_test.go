@@ -72,6 +72,7 @@ type world struct {
 	tables      int    // number of tables installed so far, on all nodes
 	workAnswers []workAnswer
 	quiet       bool // clients start no new calls
+	audits      auditCounts
 	hasAudit    bool // the audit of connections runs. It would hide faults of the fast paths, so most runs have it only at their end
 
 	games       []game.Game // in addition to those of every node
@@ -347,6 +348,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 
 	n.w.record(n.id.Name, to.Name, encoded)
 	n.w.messages[e.Kind]++
+	n.checkRollCall(to, e)
 	f := dataFrame{at: link.arrivalTime() + n.gray().lag + lane.node.gray().lag, encoded: encoded, isFree: isOverhead(e)}
 	lane.data = append(lane.data, f)
 	if !f.isFree {
