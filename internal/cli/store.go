@@ -221,8 +221,7 @@ func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 	err := c.forEachRecord(ctx, func(r store.Record, damage error) (err error) {
 		if damage != nil {
 			damaged++
-			_, err = fmt.Fprintf(c.env.Stdout, "✗ %s is damaged\n", cmdkit.Printable(r.Key))
-			return err
+			return c.printDamage(r.Key, store.Readable(r, damage))
 		}
 		seen.incrementAndReport()
 		size += r.Sections.Change().Len()
@@ -238,6 +237,19 @@ func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 
 	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)
 	return err
+}
+
+// printDamage prints the outdated state of a damaged entity, if there is one, as a line for gamed store import.
+func (c *storeCommand) printDamage(key string, outdated store.Record) error {
+	_, err := fmt.Fprintf(c.env.Stdout, "✗ %s is damaged\n", cmdkit.Printable(key))
+	if err != nil || outdated.Version.IsZero() {
+		return err
+	}
+
+	line := archive.LineOf(outdated)
+	line.Parts = archive.Readable(outdated.Sections)
+	fmt.Fprintln(c.env.Stdout, "  This older state is left. It may lack acknowledged changes, so only gamed store import brings it back:")
+	return json.NewEncoder(c.env.Stdout).Encode(line)
 }
 
 func (c *storeCommand) repairAdvice() string {

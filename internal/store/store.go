@@ -13,7 +13,6 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -191,28 +190,6 @@ var (
 	// ErrRefused means that the database is reachable, but retrying will not help. Examples: a wrong password, a missing privilege.
 	ErrRefused = errors.New("access is refused")
 )
-
-// DamagedError means that the checksum of an entity does not match, or that one of its changes is missing. The corrupt data is left in
-// place.
-type DamagedError struct {
-	Key      string
-	Version  Version // the expected version; zero: unknown
-	IsMarked bool    // these files are intact: they have state.DamagedSection instead of the entity
-}
-
-func (e *DamagedError) Error() string {
-	return fmt.Sprintf("the stored state of %s is damaged: see gamed store check", e.Key)
-}
-
-// DamageMark returns the write that puts state.DamagedSection in place of an entity.
-func DamageMark(key string, v Version) Write {
-	return Write{Key: key, Version: v, IsWhole: true, Edits: []state.Edit{{Name: state.DamagedSection, Value: []byte{1}}}}
-}
-
-// IsDamageMark reports whether w is a DamageMark.
-func (w *Write) IsDamageMark() bool {
-	return len(w.Edits) == 1 && w.Edits[0].Name == state.DamagedSection
-}
 
 // IsDeletion reports whether w deletes its entity.
 func (w *Write) IsDeletion() bool { return w.IsWhole && len(w.Edits) == 0 }

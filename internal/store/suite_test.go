@@ -52,6 +52,7 @@ func checkStores(t *testing.T, stores map[string]opener) {
 				s.remembersDeletions()
 				s.loadsIntactEntities()
 				s.listsAndErases()
+				s.keepsStateInMark()
 				return
 			}
 			s.swap(store.Claim{}, store.Claim{Name: "a", Cluster: cluster, Counter: 1})
@@ -59,6 +60,23 @@ func checkStores(t *testing.T, stores map[string]opener) {
 			s.refusesOldWrites()
 			s.refusesOtherClusters()
 		})
+	}
+}
+
+// keepsStateInMark checks that a mark of damage rejects an entity, and keeps the highest state that it has met.
+func (s *subject) keepsStateInMark() {
+	const key = "player/marked"
+	s.write(key, true, put("a", "kept"))
+	kept := s.versions[key]
+	lower := store.Record{Version: store.Version{Term: 1}, Sections: state.Sections{"a": []byte("lower")}}
+
+	mark := store.DamageMark(key, store.Version{Term: 2, Count: 1})
+	for _, w := range []*store.Write{&mark, &mark, mark.Keeping(lower)} {
+		s.save(store.Batch{Partition: part, Writes: []store.Write{*w}})
+		r, err := s.Load(s.t.Context(), part, key, 0)
+		if left := store.Readable(r, err); err == nil || left.Version != kept || string(left.Sections["a"]) != "kept" {
+			s.t.Errorf("Load of a marked entity = %v, with the outdated state %v; want an error, and the version %v", err, left, kept)
+		}
 	}
 }
 

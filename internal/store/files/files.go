@@ -363,6 +363,10 @@ func (s *Store) addWrites(out *pebble.Batch, batches []store.Batch) {
 		}
 		for i := range b.Writes {
 			w := &b.Writes[i]
+			if w.IsDamageMark() && !b.Erase {
+				w = w.Keeping(store.Readable(loadRecord(s.db, b.Partition, w.Key)))
+			}
+
 			key = appendKey(key[:0], stateKeys, b.Partition, w.Key)
 			value = state.AppendEdits(appendChangeHeader(value[:0], w.IsWhole, w.Follows, w.Version), w.Edits)
 			if w.IsWhole {
@@ -512,10 +516,18 @@ func loadRecord(from pebble.Reader, partition uint16, key string) (store.Record,
 
 	isUnreadable := isMissing || pebble.IsCorruptionError(err) || errors.Is(err, state.ErrFormat)
 	isStale := err == nil && indexErr == nil && r.Version != indexed.Version
-	if _, isMarked := r.Sections[state.DamagedSection]; isMarked || isUnreadable || isStale {
-		return store.Record{Key: key}, &store.DamagedError{Key: key, Version: indexed.Version, IsMarked: isMarked}
+	damage := r.Damage()
+	switch {
+	case damage != nil:
+	case isUnreadable:
+		damage = &store.DamagedError{Key: key}
+	case isStale:
+		damage = &store.DamagedError{Key: key, Outdated: r}
+	default:
+		return r, err
 	}
-	return r, err
+	damage.Version = indexed.Version
+	return store.Record{Key: key}, damage
 }
 
 // decodeState returns state.ErrFormat unless the value is a whole state.

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -238,7 +239,7 @@ func TestRepair_MarksUnreadableEntities(t *testing.T) {
 
 	_, err = s.Load(t.Context(), 0, accountKey(1), 0)
 	want := store.DamagedError{Key: accountKey(1), Version: store.Version{Term: 1, Count: 1}, IsMarked: true}
-	if damage, isDamaged := errors.AsType[*store.DamagedError](err); !isDamaged || *damage != want {
+	if damage, isDamaged := errors.AsType[*store.DamagedError](err); !isDamaged || !reflect.DeepEqual(*damage, want) {
 		t.Errorf("Load of a marked entity = %#v, want %#v", err, &want)
 	}
 

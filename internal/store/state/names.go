@@ -64,6 +64,6 @@ const (
 	RetiredPoisonSection = "!"
 
 	// DamagedSection is the only section of an entity that could not be read when its files were rewritten, or when a node got its
-	// partition. Without it, that node would mistake the entity for a new one, and serve an empty account.
+	// partition. Without it, that node would mistake the entity for a new one, and serve an empty account. See store.DamageMark.
 	DamagedSection = "!damaged"
 )

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -25,11 +26,17 @@ type Memory struct {
 	// OnGap is told of a change that does not follow the version in the files. Real files could not read the entity afterwards. The default
 	// panics: the faults of a simulated disk happen while its process is down, so a gap is a bug in the writer.
 	OnGap func(description string)
+	// OnMark is told of an intact entity that a write marks as damaged. OnAccess is told when a read or a write of entities begins. They may
+	// be nil.
+	OnMark   func(key string)
+	OnAccess func(isWrite bool)
 
 	mu            sync.Mutex // guards what follows
 	isDown        bool
 	isIncomplete  bool
 	extraDelay    time.Duration
+	readDelay     time.Duration
+	locked        shard.PartitionSet
 	saves, writes int
 	lateWrites    []func() // writes that have failed for their caller, and still arrive
 	partitions    [shard.Partitions]partition
@@ -78,6 +85,9 @@ func (m *Memory) Backup() (restore func()) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.partitions = partitions
+		for p := range partitions {
+			m.partitions[p].records = maps.Clone(partitions[p].records) // the function may be called again
+		}
 		m.claim = claim
 	}
 }
@@ -89,6 +99,23 @@ func (m *Memory) withLockUnlessDown(f func() error) error {
 		return errDown
 	}
 	return f()
+}
+
+// read runs f at once, and returns after a random part of the delay for reads. So its result may be stale by then.
+func (m *Memory) read(ctx context.Context, f func() error) error {
+	if m.OnAccess != nil {
+		m.OnAccess(false)
+	}
+
+	var delay time.Duration
+	err := m.withLockUnlessDown(func() error {
+		delay = m.readDelay
+		return f()
+	})
+	if delay > 0 && !wait.Sleep(ctx, sched.Jitter(delay)) {
+		return ctx.Err()
+	}
+	return err
 }
 
 // Usage returns how often Save was called, and with how many entities in total.
@@ -107,6 +134,9 @@ func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch
 		m.writes += len(batches[i].Writes)
 	}
 	m.mu.Unlock()
+	if m.OnAccess != nil && len(batches) > 0 {
+		m.OnAccess(true)
+	}
 	if !wait.Sleep(ctx, delay) {
 		return nil, ctx.Err()
 	}
@@ -132,6 +162,8 @@ func (m *Memory) applyBatches(cluster uint64, batches []store.Batch) (refused []
 		switch p := &m.partitions[b.Partition]; {
 		case !m.isDatabase:
 			m.applyBatch(p, &b)
+		case m.locked.Has(b.Partition):
+			refused = append(refused, store.Refusal{Partition: b.Partition, Reason: store.Locked})
 		case b.Term < p.term:
 			refused = append(refused, store.Refusal{Partition: b.Partition})
 		case b.Term == p.term && b.Serial <= p.serial:
@@ -156,8 +188,11 @@ func (m *Memory) applyBatch(p *partition, b *store.Batch) {
 		if !m.isDatabase {
 			r.Version = w.Version
 		}
+		old, exists := p.records[w.Key]
+		if w.IsDamageMark() {
+			w = *m.keepInMark(p, &w)
+		}
 		if !w.IsWhole {
-			old, exists := p.records[w.Key]
 			maps.Copy(r.Sections, old.Sections)
 			if isNext := exists && (old.Version == w.Follows || old.Version == w.Version); !isNext && !m.isDatabase {
 				m.OnGap(fmt.Sprintf("the change %v of %s follows %v, but the files have %v", w.Version, w.Key, w.Follows, old.Version))
@@ -178,34 +213,53 @@ func (m *Memory) applyBatch(p *partition, b *store.Batch) {
 	}
 }
 
+func (m *Memory) keepInMark(p *partition, mark *store.Write) *store.Write {
+	old, err := p.load(mark.Key)
+	if err == nil && len(old.Sections) > 0 && m.OnMark != nil {
+		m.OnMark(mark.Key)
+	}
+	return mark.Keeping(store.Readable(old, err))
+}
+
 // Load implements store.Store.
-func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term uint64) (r store.Record, err error) {
-	err = m.withLockUnlessDown(func() error {
+func (m *Memory) Load(ctx context.Context, partitionID uint16, key string, term uint64) (r store.Record, err error) {
+	err = m.read(ctx, func() (err error) {
 		if m.isDatabase && m.partitions[partitionID].term < term {
 			return store.ErrEarly
 		}
-		r = m.partitions[partitionID].records[key]
-		r.Key = key
-		if r.Sections[state.DamagedSection] != nil {
-			damage := &store.DamagedError{Key: key, Version: r.Version, IsMarked: true}
-			r = store.Record{Key: key}
-			return damage
-		}
-		r.Sections = r.Sections.Change().Sections()
-		return nil
+		r, err = m.partitions[partitionID].load(key)
+		return err
 	})
 	return r, err
 }
 
+func (p *partition) load(key string) (store.Record, error) {
+	r := p.records[key]
+	if damage := r.Damage(); damage != nil {
+		return store.Record{Key: key}, damage
+	}
+	return store.Record{Key: key, Version: r.Version, Sections: r.Sections.Change().Sections()}, nil
+}
+
 // LoadIntact implements store.Files.
 func (m *Memory) LoadIntact(ctx context.Context, partitionID uint16, keys []string, maxBytes int) (found []store.Record, err error) {
-	for i := 0; i < len(keys) && maxBytes > 0; i++ {
-		if r, err := m.Load(ctx, partitionID, keys[i], 0); err == nil && len(r.Sections) > 0 {
-			found = append(found, r)
-			maxBytes -= r.Sections.Change().Len()
+	err = m.read(ctx, func() error {
+		for i := 0; i < len(keys) && maxBytes > 0; i++ {
+			if r, err := m.partitions[partitionID].load(keys[i]); err == nil && len(r.Sections) > 0 {
+				found = append(found, r)
+				maxBytes -= r.Sections.Change().Len()
+			}
 		}
-	}
-	return found, nil
+		return nil
+	})
+	return found, err
+}
+
+// Put applies a write at once, as an import does while no node runs.
+func (m *Memory) Put(partitionID uint16, w store.Write) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.applyBatch(&m.partitions[partitionID], &store.Batch{Writes: []store.Write{w}})
 }
 
 // Peek returns the stored state of an entity, even while the store is down. The caller must not change it.
@@ -216,14 +270,14 @@ func (m *Memory) Peek(key string) state.Sections {
 }
 
 // List implements store.Files.
-func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit int) (entries []store.Entry, err error) {
-	err = m.withLockUnlessDown(func() error {
+func (m *Memory) List(ctx context.Context, partitionID uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = m.read(ctx, func() error {
 		records := m.partitions[partitionID].records
 		for _, key := range slices.Sorted(maps.Keys(records)) {
 			if key > after && len(entries) < limit {
 				r := records[key]
-				isDamaged := r.Sections[state.DamagedSection] != nil && !m.HidesDamage
-				entries = append(entries, store.Entry{Key: key, Version: r.Version, IsDeleted: len(r.Sections) == 0, IsDamaged: isDamaged})
+				showsDamage := r.Damage() != nil && !m.HidesDamage
+				entries = append(entries, store.Entry{Key: key, Version: r.Version, IsDeleted: len(r.Sections) == 0, IsDamaged: showsDamage})
 			}
 		}
 		return nil
@@ -231,14 +285,18 @@ func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit
 	return entries, err
 }
 
-// Scan implements store.Store.
+// Scan implements store.Store. Like a real store, it sees the partition as it was when the scan began.
 func (m *Memory) Scan(ctx context.Context, partitionID uint16, each func(store.Record, error) error) error {
-	entries, err := m.List(ctx, partitionID, "", 1<<30)
-	for i := 0; err == nil && i < len(entries); i++ {
-		var r store.Record
-		r, err = m.Load(ctx, partitionID, entries[i].Key, 0)
-		if err == nil && len(r.Sections) > 0 || errors.As(err, new(*store.DamagedError)) {
-			err = each(r, err)
+	var snapshot partition
+	err := m.read(ctx, func() error {
+		snapshot.records = maps.Clone(m.partitions[partitionID].records)
+		return nil
+	})
+
+	keys := slices.Sorted(maps.Keys(snapshot.records))
+	for i := 0; err == nil && i < len(keys); i++ {
+		if r, damage := snapshot.load(keys[i]); damage != nil || len(r.Sections) > 0 {
+			err = each(r, damage)
 		}
 	}
 	return err
@@ -269,6 +327,20 @@ func (m *Memory) SetSlow(extra time.Duration) {
 	m.extraDelay = extra
 }
 
+// SetSlowReads makes each read of entities return up to this long after it has seen them.
+func (m *Memory) SetSlowReads(longest time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.readDelay = longest
+}
+
+// SetLocked makes a database refuse the batches of some partitions, as if another transaction had locked their rows.
+func (m *Memory) SetLocked(partitions shard.PartitionSet) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.locked = partitions
+}
+
 // LoseSilently removes the chosen entities from files, without a trace. Call it while no process uses them.
 func (m *Memory) LoseSilently(isChosen func(key string) bool) {
 	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) { delete(p.records, r.Key) })
@@ -277,7 +349,7 @@ func (m *Memory) LoseSilently(isChosen func(key string) bool) {
 // Damage replaces the chosen entities of a file store with damage markers, as a real one does when it repairs its files at startup.
 func (m *Memory) Damage(isChosen func(key string) bool) {
 	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) {
-		m.applyBatch(p, &store.Batch{Writes: []store.Write{store.DamageMark(r.Key, r.Version)}})
+		p.records[r.Key] = store.Record{Key: r.Key, Version: r.Version, Sections: store.DamageSections(store.Record{})}
 	})
 }
 
