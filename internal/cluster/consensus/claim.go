@@ -179,10 +179,10 @@ func (m *Machine) whyCannotTakeDatabaseClaim() string {
 }
 
 // tryTakeDatabaseClaim tries to take the claim for a new cluster. A node that recovers its cluster takes the claim only if that cluster
-// holds it.
+// holds it, or would but for a rollback of the database. Only a leader repairs that, and a cluster that needs a recovery has none.
 func (m *Machine) tryTakeDatabaseClaim() {
 	c := &m.claim
-	isForeign := m.log != nil && !m.clusterHoldsDatabaseClaim()
+	isForeign := m.log != nil && !m.clusterHoldsDatabaseClaim() && !m.isDatabaseRolledBack()
 	if c.isQuerying || !c.isKnown || isForeign {
 		return
 	}
