@@ -287,6 +287,9 @@ func (m *Machine) handleRaftMessage(p *peer, message *Message) {
 
 	if log == m.joining {
 		m.join.adoptedAt = m.now
+		// The cluster may count on this node's vote before its first table arrives. Raft ignores requests for a vote while it believes in a
+		// leader, and only the log of a member notices that the leader is gone.
+		_ = log.node.ForgetLeader() // never fails
 	}
 
 	switch err := log.stepMessage(p.report.Member, message.Raft); {
