@@ -464,6 +464,7 @@ restore() {
 	run_once gamed-1 restore - --data-dir /data <"$file" >&2 || fail "the restore has failed. Run it again with --replace"
 	# Of five nodes, three empty ones could found a cluster without the first.
 	compose up --detach --no-build gamed-1 gamed-2 gamed-3 >&2
+	# A node counts as ready only when each partition has its second disk, and until then it says how many are left.
 	await_ready gamed-1 || fail "the backup is restored, but the nodes are not ready: see ./cluster.sh check"
 	compose up --detach --no-build >&2
 	await_ready || fail "the backup is restored, but not all nodes are ready: see ./cluster.sh check"

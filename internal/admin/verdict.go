@@ -88,7 +88,9 @@ func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 	addTableFindings(members, table, alive, addFinding)
 	if len(v.Findings) == 0 { // otherwise another finding has said it already
 		for _, reason := range listDegradedReasons(members) {
-			addFinding(Warning, "", "degraded: %s", reason)
+			if !slices.ContainsFunc(shared, func(f Finding) bool { return strings.HasPrefix(f.Text, reason) }) {
+				addFinding(Warning, "", "degraded: %s", reason)
+			}
 		}
 	}
 

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
 // view is the data that Members and Ready return. It is immutable.
@@ -265,6 +266,9 @@ func (c *Cluster) IsDrainComplete() bool {
 
 // HasOtherMembers reports whether there are other nodes that will stay. A node whose link has just broken still counts for a moment.
 func (c *Cluster) HasOtherMembers() bool { return c.hasOthers.Load() }
+
+// StoreKind returns where the cluster persists its entities.
+func (c *Cluster) StoreKind() store.Kind { return c.opt.Store }
 
 // Cut simulates a network partition. With on it drops the link and the gossip to all nodes of a name, until it is called with on = false.
 // Call it on both sides: otherwise gossip that the other side sends by TCP still gets through.

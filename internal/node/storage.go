@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/config"
 	"gamed/internal/replica"
+	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/files"
 	"gamed/internal/store/postgres"
@@ -63,7 +65,8 @@ func (s *storage) openFiles(dir string, memoryBytes uint64, log *slog.Logger) er
 	opt := files.Options{Log: log, CacheBytes: int(min(memoryBytes/cacheShare, math.MaxInt32)), MustExist: len(s.raftLog.Read()) > 0}
 	if table, _, err := consensus.ReadLog(s.raftLog.Read()); opt.MustExist && err == nil { // the cluster reports a damaged log
 		opt.HasPeers = len(table.Members) > 1
-		opt.MayLose = table.WantCopies >= 2
+		isOnOneDisk := func(a shard.Assignment) bool { return !a.IsReplicated() }
+		opt.MayLose = table.WantCopies >= 2 && !slices.ContainsFunc(table.Assignments[:], isOnOneDisk)
 	}
 
 	if err := files.CheckSpaceToOpen(dir); err != nil {

@@ -148,7 +148,7 @@ func (p *partition) advanceCommitPositions() {
 	}
 
 	advance(&o.confirmed, memory)
-	if o.loneSince.IsZero() {
+	if !o.isLone() {
 		advance(&p.stored, min(memory, disk))
 	}
 }

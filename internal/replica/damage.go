@@ -13,46 +13,104 @@ import (
 // This file handles an entity that the store cannot read. With a file store, it is restored from another replica. If none has it, it is
 // rejected, and reported until an operator replaces or erases it.
 
-// unrepairableError means that no other replica has an intact version of a damaged entity.
+// unrepairableError means that all other replicas have replied, and none has a version of a damaged entity that may be served.
 type unrepairableError struct{ *store.DamagedError }
 
 func (e unrepairableError) Unwrap() error { return e.DamagedError }
 
-// repairEntity fetches an entity that is damaged in this node's file store from another replica, and writes it to that store. done is
-// called once, under the partition's lock. If the repair fails, done gets the argument damage as its error, or an unrepairableError if all
-// replicas have replied.
+// repair fetches an entity that is damaged in this node's file store from the other replicas, one after the other.
 //
-// isWanted must turn false when the entity comes into memory by another way: that state is newer.
-func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
-	var failure error = unrepairableError{damage}
-	var askNext func(others []otherReplica)
-	askNext = func(others []otherReplica) {
-		for len(others) > 0 && others[0].node.IsZero() {
-			failure = damage
-			others = others[1:]
-		}
-		if len(others) == 0 {
-			done(store.Record{}, failure)
-			return
-		}
+// It takes the damaged version, or a later one, from the first replica that has it. But the damaged version may never have been
+// acknowledged: in a power cut, a deposit reaches only the owner's disk. So in the end it takes a lower version from a disk without which
+// nothing was acknowledged. Any other lower version may lack acknowledged changes, and is kept but never served (rule 8).
+type repair struct {
+	partition *partition
+	damage    *store.DamagedError
+	isWanted  func() bool // it must turn false when the entity comes into memory by another way: that state is newer
+	done      func(store.Record, error)
 
-		p.fetchFromFiles(others[0].node, damage.Key, func(found store.Record, result fetchResult) {
-			isCurrent := !found.Version.Before(damage.Version) && (others[0].wasLastHolder || found.Version == damage.Version)
-			switch {
-			case !isWanted():
-				done(store.Record{}, damage)
-			case result == fetchComplete && isCurrent:
-				p.writeToOwnFiles(&found, true)
-				done(found, nil)
-			case result == fetchFailed:
-				failure = damage
-				askNext(others[1:])
-			default:
-				askNext(others[1:])
-			}
-		})
+	unasked    []otherReplica
+	isComplete bool          // all replicas so far have replied
+	lower      *store.Record // the highest lower version that may be served; nil: there is none. It has no sections if the entity is new
+	outdated   store.Record  // the highest version that may not be served; zero: there is none
+}
+
+// repairEntity repairs an entity, and writes it to this node's store. done is called once, under the partition's lock. If the repair fails,
+// done gets the argument damage as its error, or an unrepairableError.
+func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
+	r := &repair{partition: p, damage: damage, isWanted: isWanted, done: done, unasked: p.otherReplicas(), isComplete: true,
+		outdated: damage.Outdated}
+	r.askNext()
+}
+
+func (r *repair) askNext() {
+	if len(r.unasked) == 0 {
+		r.finish()
+		return
 	}
-	askNext(p.otherReplicas())
+
+	other := r.unasked[0]
+	r.unasked = r.unasked[1:]
+	if other.node.IsZero() {
+		r.isComplete = false
+		r.askNext()
+		return
+	}
+	r.partition.fetchFromFiles(other.node, r.damage.Key, func(found fetched) { r.handleReply(other, &found) })
+}
+
+func (r *repair) handleReply(other otherReplica, found *fetched) {
+	p := r.partition
+	damaged := r.damage.Version
+	isSame := found.Version == damaged && !damaged.IsZero()
+	isLater := damaged.Before(found.Version) && (other.IsHolder() || other.wasLastHolder && !damaged.IsZero())
+	// A copy has caught up with the owner's files. If it has a lower version, or none, it is its disk that is wrong.
+	isOwner := p.owner != nil && !p.owner.isCutOff
+	mayBeLower := isOwner && !other.IsHolder() && p.hasAllUpTo(other, damaged)
+
+	switch {
+	case !r.isWanted():
+		r.done(store.Record{}, r.damage)
+		return
+	case found.result == fetchFailed:
+		r.isComplete = false
+	case found.result == fetchDamaged:
+	case found.result == fetchComplete && (isSame || isLater):
+		r.take(&found.Record)
+		return
+	case mayBeLower && !found.isIncomplete:
+		if r.lower == nil || r.lower.Version.Before(found.Version) {
+			r.lower = &found.Record
+		}
+	case r.outdated.Version.Before(found.Version):
+		r.outdated = found.Record
+	}
+	r.askNext()
+}
+
+func (r *repair) finish() {
+	switch {
+	case r.lower != nil:
+		r.take(r.lower)
+	case r.isComplete:
+		r.done(store.Record{}, unrepairableError{&store.DamagedError{Key: r.damage.Key, Version: r.damage.Version, Outdated: r.outdated}})
+	default:
+		r.done(store.Record{}, r.damage)
+	}
+}
+
+func (r *repair) take(found *store.Record) {
+	r.partition.writeToOwnFiles(found, true)
+	r.done(*found, nil)
+}
+
+// hasAllUpTo reports whether another replica's disk has every acknowledged change up to a version of this node's files, which is zero if it
+// is unknown. An owner that needs only one disk acknowledges alone after a start from files. Those who were holders until that start
+// still have all that came before it.
+func (p *partition) hasAllUpTo(other otherReplica, v store.Version) bool {
+	start := p.assignment.StartTerm
+	isFromBeforeStart := p.start != nil || !v.IsZero() && v.Term < start
+	return p.assignment.HasMissedNothing(other.Replica) || isFromBeforeStart && other.HeldUntil == start
 }
 
 // repairInBackground repairs an entity that nobody is waiting for. A node that is not an in-sync replica does nothing: it gets the entity
@@ -81,11 +139,11 @@ func (ps *Partitions) repairInBackground(damage *store.DamagedError) {
 	}
 }
 
-// sendDamagedPlaceholder sends the replica f a placeholder (state.DamagedSection) for an entity of which no replica has an intact state. So
-// one damaged entity does not keep its partition from being copied and moved.
+// sendDamagedPlaceholder sends the replica f a store.DamageMark for an entity that cannot be repaired. So one damaged entity does not keep
+// its partition from being copied and moved. The mark has the best state that is left, and the replica's store keeps a better one.
 func (p *partition) sendDamagedPlaceholder(f *follower, damage *store.DamagedError) {
 	mark := &Record{key: damage.Key, version: cmp.Or(damage.Version, p.currentVersion())}
-	p.startSnapshotTransfer(f, mark, state.Sections{state.DamagedSection: {1}}.Change())
+	p.startSnapshotTransfer(f, mark, store.DamageSections(damage.Outdated).Change())
 	p.sendUpdate(f, &update{action: evict, key: damage.Key})
 }
 

@@ -95,6 +95,38 @@ func connectForCatchUp(t *testing.T, stores map[envelope.NodeID]*storetest.Memor
 	}
 }
 
+// The second half of the partitions rejects durable calls until it has a copy. It catches up first, and the others still do.
+func TestCatchUp_PrefersSecondDisks(t *testing.T) {
+	const accounts, half = 4000, shard.Partitions / 2
+	maxListedKeys.Override(100, nil)
+	defer maxListedKeys.Override(maxListedKeys.Default, nil)
+
+	tier.InFakeTime(t, func(t *testing.T) {
+		table := fillingTable(firstOwner, heir)
+		for p := half; p < shard.Partitions; p++ {
+			table.Assignments[p].NeedsTwoDisks = true
+		}
+		stores := map[envelope.NodeID]*storetest.Memory{firstOwner: filesWith(t, accounts), heir: storetest.NewFiles()}
+		nodes, step := connectForCatchUp(t, stores, table)
+		awaitStored := func(count int) {
+			for began := time.Now(); countStored(t, stores[heir]) < count; nodes[firstOwner].Tick(time.Now()) {
+				if time.Since(began) > 2*time.Minute {
+					t.Fatalf("the new node has %d accounts after two minutes, want %d", countStored(t, stores[heir]), count)
+				}
+				for range 20 {
+					step()
+				}
+			}
+		}
+
+		awaitStored(accounts / 3)
+		if entries, _ := stores[heir].List(t.Context(), half/4, "", 1); len(entries) > 0 {
+			t.Errorf("partition %d has caught up before those that need a second disk", half/4)
+		}
+		awaitStored(accounts)
+	})
+}
+
 // fillingTable returns a table in which the other nodes catch up with all partitions of the owner.
 func fillingTable(owner envelope.NodeID, others ...envelope.NodeID) *shard.Table {
 	t := &shard.Table{Cluster: 1, Term: 1, WantCopies: 1, Members: []shard.Member{{ID: 1, Node: owner}}}

@@ -242,15 +242,21 @@ func (p *partition) addLoadedRecord(found *store.Record) {
 	r.version = found.Version
 	r.base = storedOnly
 
-	isFromBeforeStart := r.version.Term < p.assignment.StartTerm && len(p.assignment.Replicas) > 1
-	mayBeUnacknowledged := isFromBeforeStart || r.version.IsZero()
-	r.needsVersion = p.parent.opt.Store == store.InFiles && !r.isEmpty() && mayBeUnacknowledged
+	r.needsVersion = p.parent.opt.Store == store.InFiles && !r.isEmpty() && p.mayBeUnacknowledged(r.version)
 	if r.version.IsZero() {
 		r.version = p.currentVersion()
 	}
 	if r.isEmpty() {
 		r.base = nowhere
 	}
+}
+
+// mayBeUnacknowledged reports whether a version in the owner's files may be one that an earlier process has written, and never acknowledged.
+// That does not matter on a disk that is the only one, and is enough. Restored state counts as acknowledged (rule 8).
+func (p *partition) mayBeUnacknowledged(v store.Version) bool {
+	isFromBeforeStart := v.Term < p.assignment.StartTerm && v.Term > p.parent.Table().ImportedTerm
+	hasOtherDisks := len(p.assignment.Replicas) > 1 || p.needsTwoDisks()
+	return isFromBeforeStart && hasOtherDisks || v.IsZero()
 }
 
 // ownerStateIfRestoreDue returns the owner's state of a partition that has to be restored now, or nil.

@@ -455,7 +455,7 @@ func (p *partition) checkDurableChangesPossible() error {
 	case o == nil: // the reply will not be sent anyway
 	case o.isCutOff:
 		return errCutOff
-	case !o.loneSince.IsZero() && p.parent.opt.Now().Sub(o.loneSince) > loneGrace:
+	case o.isLone() && p.parent.opt.Now().Sub(o.loneSince) > loneGrace:
 		return errLoneHolder
 	case p.writes.isFenced:
 		return errFenced

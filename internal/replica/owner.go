@@ -137,13 +137,10 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	p.releaseCommittedMessages()
 }
 
-// updateLoneState records whether this node is the only in-sync replica left of a partition that needs two disks. It then acknowledges
-// nothing durable (rule 8). A partition that has never had a second replica is exempt: a single node keeps accepting durable calls while
-// others join it.
+// updateLoneState records whether the partition has too few holders for a durable change. It then acknowledges nothing durable (rule 8).
 func (p *partition) updateLoneState() (isChanged bool) {
-	hasLostHolder := slices.ContainsFunc(p.assignment.Replicas, func(r shard.Replica) bool { return r.HeldUntil > 0 })
-	isLone := p.needsTwoDisks() && hasLostHolder && p.assignment.Count(shard.Copy) == 0
-	if wasLone := !p.owner.loneSince.IsZero(); isLone == wasLone {
+	isLone := p.parent.opt.Store == store.InFiles && !p.assignment.CanAcknowledge()
+	if isLone == p.owner.isLone() {
 		return false
 	}
 
@@ -153,6 +150,8 @@ func (p *partition) updateLoneState() (isChanged bool) {
 	}
 	return true
 }
+
+func (o *ownerState) isLone() bool { return !o.loneSince.IsZero() }
 
 func (p *partition) addFollower(node envelope.NodeID, s followerStatus) {
 	f := &follower{node: node, status: s}

@@ -125,35 +125,44 @@ type fetchResult uint8
 
 const (
 	fetchFailed   fetchResult = iota // the node has not replied
-	fetchNothing                     // it does not have the entity, or cannot read it
+	fetchDamaged                     // it cannot read the entity
+	fetchAbsent                      // it does not have the entity
 	fetchComplete                    // it has a state, or a tombstone
 )
 
+// fetched is what another replica's files have of an entity. The record has a version and sections only with fetchComplete.
+type fetched struct {
+	store.Record
+	result       fetchResult
+	isIncomplete bool // those files have lost data that they cannot identify
+}
+
 // fetchFromFiles reads an entity from the files of another replica, piece by piece. done is called once, under the partition's lock.
-func (p *partition) fetchFromFiles(from envelope.NodeID, key string, done func(store.Record, fetchResult)) {
-	found := store.Record{Key: key, Sections: state.Sections{}}
+func (p *partition) fetchFromFiles(from envelope.NodeID, key string, done func(fetched)) {
+	var version store.Version
 	var encoded []byte
 	var takePiece func(*fileAnswer)
 	takePiece = func(a *fileAnswer) {
-		if a != nil && a.Size == 0 {
-			done(found, fetchNothing)
-			return
-		}
-		if a == nil || !a.continues(found.Version, len(encoded)) {
-			done(found, fetchFailed)
-			return
-		}
-
-		found.Version = store.Version{Term: a.Term, Count: a.Count}
-		encoded = append(encoded, a.Piece...)
+		found := fetched{Record: store.Record{Key: key}, isIncomplete: a != nil && a.IsIncomplete}
 		switch {
-		case len(encoded) < a.Size:
-			p.queryFiles(from, &fileQuery{Key: key, Offset: len(encoded)}, takePiece)
-		case found.Sections.Apply(encoded) != nil:
-			done(found, fetchFailed)
-		default:
-			done(found, fetchComplete)
+		case a == nil:
+		case a.IsDamaged:
+			found.result = fetchDamaged
+		case a.Size == 0 && len(encoded) == 0:
+			found.result = fetchAbsent
+		case a.continues(version, len(encoded)):
+			version = store.Version{Term: a.Term, Count: a.Count}
+			encoded = append(encoded, a.Piece...)
+			if len(encoded) < a.Size {
+				p.queryFiles(from, &fileQuery{Key: key, Offset: len(encoded)}, takePiece)
+				return
+			}
+			if sections := (state.Sections{}); sections.Apply(encoded) == nil {
+				found.Record = store.Record{Key: key, Version: version, Sections: sections}
+				found.result = fetchComplete
+			}
 		}
+		done(found)
 	}
 	p.queryFiles(from, &fileQuery{Key: key}, takePiece)
 }

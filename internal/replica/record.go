@@ -114,5 +114,7 @@ func (p *partition) isStoredAndEvictable(r *Record) bool {
 	if r.base == shared && p.owner.evictionWaitsFor.Before(r.version) {
 		p.owner.evictionWaitsFor = r.version
 	}
-	return r.base != shared || r.hasNoPendingWrites() && !p.stored.Before(r.version)
+	// A lone owner's changes never count as stored. Its memory would fill up, so its own disk is enough for those that nothing waits for.
+	isOnEnoughDisks := !p.stored.Before(r.version) || p.owner.isLone() && !r.isWaiting
+	return r.base != shared || r.hasNoPendingWrites() && isOnEnoughDisks
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"iter"
 	"slices"
 	"time"
 
@@ -152,7 +153,7 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 	}
 
 	var left shard.PartitionSet
-	for partitionID := range pending.All {
+	for partitionID := range ps.inOrderOfNeed(&pending) {
 		p := ps.lockPartition(partitionID)
 		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
 			if p.sendPendingSnapshots(p.owner.followers[i]) {
@@ -169,6 +170,21 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 
 	ps.needSnapshots.AddAll(&left)
 	return !left.Empty()
+}
+
+// inOrderOfNeed yields first the partitions that reject durable calls until they have a copy. So second disks get the budget and the
+// listing window before third ones, which still get what is left.
+func (ps *Partitions) inOrderOfNeed(partitions *shard.PartitionSet) iter.Seq[uint16] {
+	table := ps.Table()
+	return func(yield func(uint16) bool) {
+		for _, canAcknowledge := range [...]bool{false, true} {
+			for partitionID := range partitions.All {
+				if table.Assignments[partitionID].CanAcknowledge() == canAcknowledge && !yield(partitionID) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // sendPendingSnapshots sends a follower the states that it needs next. It returns true when the follower needs more.

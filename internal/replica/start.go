@@ -11,7 +11,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/store/state"
 )
 
 // This file implements reloading a partition from the file store, which is called a start from files (rule 8). No node has the partition in
@@ -178,7 +177,7 @@ func (p *partition) hasHeardEnoughDisks(others []otherReplica) bool {
 
 // needsTwoDisks reports whether a durable change must be on at least two disks, because no single disk is trusted (rule 8).
 func (p *partition) needsTwoDisks() bool {
-	return p.parent.opt.Store == store.InFiles && p.parent.Table().WantCopies >= 2
+	return p.parent.opt.Store == store.InFiles && p.assignment.RequiredDisks() >= 2
 }
 
 // compareNextPage fetches the next page of the list of entities in another replica's file store, and copies those that are newer there, or
@@ -211,7 +210,7 @@ func (p *partition) compareNextPage(other otherReplica) {
 			}
 
 			until := min(answer.Until, lastKeyOfPage(own, startPageSize))
-			better := p.selectBetterEntries(own, theirs, until, other.wasLastHolder && !source.isIncomplete)
+			better := p.selectBetterEntries(own, theirs, until, p.hasAllUpTo(other, store.Version{}) && !source.isIncomplete)
 			p.takeEntries(start, other.node, better, func(isComplete bool) {
 				if !isComplete {
 					giveUp()
@@ -266,17 +265,17 @@ func (p *partition) takeEntries(start *fileStart, from envelope.NodeID, entries 
 	for i, e := range entries {
 		switch {
 		case e.IsDamaged:
-			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version, Sections: state.Sections{state.DamagedSection: {1}}}, e.isRepair)
+			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version, Sections: store.DamageSections(store.Record{})}, e.isRepair)
 		case e.IsDeleted:
 			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version}, e.isRepair)
 		default:
-			p.fetchFromFiles(from, e.Key, func(found store.Record, result fetchResult) {
-				if result == fetchFailed || p.start != start {
+			p.fetchFromFiles(from, e.Key, func(found fetched) {
+				if found.result == fetchFailed || p.start != start {
 					done(false)
 					return
 				}
-				if result == fetchComplete {
-					p.writeToOwnFiles(&found, e.isRepair)
+				if found.result == fetchComplete {
+					p.writeToOwnFiles(&found.Record, e.isRepair)
 					p.blockReadsUntilWritten()
 				}
 				p.takeEntries(start, from, entries[i+1:], done)
@@ -309,14 +308,19 @@ func (p *partition) finishStartOnceWritten() {
 	})
 }
 
-// CountLonePartitions returns how many partitions of this node reject durable calls, because they have no second disk (rule 8).
-func (ps *Partitions) CountLonePartitions() (count int) {
+// LonePartitions counts the partitions of this node that are on its disk alone, with a file store. Those that need two disks reject durable
+// calls (rule 8), and the others acknowledge them.
+func (ps *Partitions) LonePartitions() (rejecting, acknowledging int) {
 	for p := range ps.allLocked {
-		if p.owner != nil && !p.owner.loneSince.IsZero() && p.start == nil {
-			count++
+		switch {
+		case ps.opt.Store != store.InFiles || p.owner == nil || p.start != nil:
+		case p.owner.isLone():
+			rejecting++
+		case p.assignment.Count(shard.Copy) == 0 && !p.owner.isCutOff:
+			acknowledging++
 		}
 	}
-	return count
+	return rejecting, acknowledging
 }
 
 // StartingPartitions returns how many partitions this node is reloading from files, and still has to compare with other nodes' disks, and

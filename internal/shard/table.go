@@ -44,10 +44,14 @@ type Table struct {
 	Imported    uint64    // identifies the import with which the cluster began; 0: there was none
 	Term        uint64    // the number of the table in the cluster's history; 0 only in the empty table
 	Stage       Stage
-	WantCopies  int      // the leader's --copies; by default 1, or 2 for three members with a file store
+	WantCopies  int      // the leader's --copies; by default 1, or 2 once there have been three members with a file store
 	Settled     bool     // every partition with an owner is on the nodes that should have it, so no move follows
 	Members     []Member // the longest-standing one first
 	Assignments [Partitions]Assignment
+
+	// ImportedTerm is the highest term of the imported entities. Their versions count as acknowledged. 0: there was no import, or a leader
+	// of 0.5.0 has dropped the field.
+	ImportedTerm uint64
 
 	// Seal derives the fields below. They are all that the routing of messages needs.
 	Nodes         []NodeID           // the processes of the members that are up
@@ -125,6 +129,46 @@ type Assignment struct {
 	OwnerTerm uint64    // the table that named the current owner
 	StartTerm uint64    // the table that last started the partition from the store. Older state in memory must be dropped
 	Replicas  []Replica // at most one owner and one node that is catching up. Both are up, and neither is Cold
+
+	// NeedsTwoDisks is set while two copies are wanted: from the first table of a cluster that expects three nodes, and otherwise from the
+	// partition's first copy on. The loss of a node never clears it. Ask RequiredDisks.
+	NeedsTwoDisks bool
+	// LoneSince is the first of the tables in which the partition has had too few holders to acknowledge a durable change. It is 0 while
+	// CanAcknowledge is true, or if a leader of 0.5.0 has dropped the field.
+	LoneSince uint64
+}
+
+// RequiredDisks returns on how many disks a durable change must be before it is acknowledged, with a file store (rule 8 of
+// docs/how-it-works/architecture.md). It must be on the disk of every holder too.
+func (a *Assignment) RequiredDisks() int {
+	if a.NeedsTwoDisks {
+		return 2
+	}
+	return 1
+}
+
+// CanAcknowledge reports whether the partition has an owner, and holders for the RequiredDisks.
+func (a *Assignment) CanAcknowledge() bool {
+	return a.Count(Owner) == 1 && 1+a.Count(Copy) >= a.RequiredDisks()
+}
+
+// HasMissedNothing reports whether no durable change was acknowledged without one of the partition's replicas. That is so for a holder. It
+// is so for a former holder as long as the partition has not been able to acknowledge anything since.
+func (a *Assignment) HasMissedNothing(r Replica) bool {
+	hasHeldLonger := func(other Replica) bool { return other.HeldUntil > r.HeldUntil }
+	wasLast := r.HeldUntil > 0 && !slices.ContainsFunc(a.Replicas, hasHeldLonger)
+	return r.IsHolder() || wasLast && r.HeldUntil >= a.LoneSince && !a.CanAcknowledge()
+}
+
+// IsReplicated reports whether at least two of the partition's replicas are holders, or have been.
+func (a *Assignment) IsReplicated() bool {
+	count := 0
+	for _, r := range a.Replicas {
+		if r.IsHolder() || r.HeldUntil > 0 {
+			count++
+		}
+	}
+	return count >= 2
 }
 
 // Replica is what one member has of a partition.
@@ -203,6 +247,16 @@ func (t *Table) findMember(matches func(*Member) bool) *Member {
 		}
 	}
 	return nil
+}
+
+// CountStaying returns how many members are not leaving. Those that are down count.
+func (t *Table) CountStaying() (count int) {
+	for i := range t.Members {
+		if !t.Members[i].IsLeaving() {
+			count++
+		}
+	}
+	return count
 }
 
 // Voters returns the members that vote in Raft.
@@ -318,7 +372,8 @@ func (t *Table) Follows(old *Table) bool {
 	return old.Term == 0 || t.Cluster == old.Cluster || t.Parent == old.Cluster
 }
 
-// Seal derives the fields for routing from Members and Assignments, and returns t. Call it once, before the table is published.
+// Seal derives the fields for routing from Members and Assignments, and returns t. It also establishes the invariants of NeedsTwoDisks and
+// LoneSince, which a table from 0.5.0 does not have. Call it once, before the table is published.
 func (t *Table) Seal() *Table {
 	t.Nodes = nil
 	t.Missing = nil
@@ -339,6 +394,11 @@ func (t *Table) Seal() *Table {
 		t.Owner[p] = None
 		t.PartitionTerm[p] = assignment.OwnerTerm
 		t.OwnerTerm = max(t.OwnerTerm, assignment.OwnerTerm)
+		assignment.NeedsTwoDisks = t.WantCopies >= 2 && (assignment.NeedsTwoDisks || assignment.IsReplicated())
+		if assignment.CanAcknowledge() {
+			assignment.LoneSince = 0
+		}
+
 		for _, r := range assignment.Replicas {
 			if r.Role == Owner {
 				t.Owner[p] = index[r.Member]

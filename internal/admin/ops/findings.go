@@ -7,6 +7,8 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/base/budget"
+	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
 // Limits implements admin.Source.
@@ -39,7 +41,13 @@ func describeMemoryRefusals(memory *budget.Budget) string {
 }
 
 // ClusterFindings implements admin.Source.
-func (s *Service) ClusterFindings() []admin.Finding { return s.diagnoseQuarantines() }
+func (s *Service) ClusterFindings() []admin.Finding {
+	findings := s.diagnoseQuarantines()
+	if s.cluster.StoreKind() == store.InFiles {
+		findings = append(findings, diagnoseTooFewDisks(s.router.Table())...)
+	}
+	return findings
+}
 
 // diagnoseThisNode returns the problems of this node that other nodes cannot see. It is their only source, also when this node is the one
 // that an operator asks. notReady says why the node accepts no players.
@@ -80,12 +88,43 @@ func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 		})
 	}
 
-	if count := s.core.Partitions.CountLonePartitions(); count > 0 {
+	rejecting, acknowledging := s.core.Partitions.LonePartitions()
+	if rejecting > 0 {
 		findings = append(findings, admin.Finding{
 			Level: admin.Critical,
-			Text:  admin.Plural(count, "partition") + " without a second disk: durable calls are rejected until a copy has caught up",
-			Todo:  "If no other node is available for that, start one, or use gamed node drain --undo.",
+			Text:  admin.Plural(rejecting, "partition") + " without a second disk: durable calls are rejected until a copy has caught up",
+			Todo: "If no other node is available for that, start or add a node, or use gamed node drain --undo. " +
+				"To accept durable calls on one disk, set --copies 1.",
+		})
+	}
+
+	table := s.router.Table()
+	shouldHaveCopies := len(table.Members) > 1 || table.WantCopies >= 2
+	if acknowledging > 0 && shouldHaveCopies && s.opt.Config.Copies != 1 {
+		findings = append(findings, admin.Finding{
+			Level: admin.Note,
+			Text:  "the durable changes of " + admin.Plural(acknowledging, "partition") + " are on one disk, until a copy has caught up",
 		})
 	}
 	return findings
+}
+
+// tooFewNodes is also a reason why a node is degraded.
+const tooFewNodes = "the cluster has too few nodes for --copies"
+
+// diagnoseTooFewDisks reports a cluster that has lost nodes for good, and so cannot afford to restart one. The loss of a node does not lower
+// the number of copies.
+func diagnoseTooFewDisks(t *shard.Table) []admin.Finding {
+	staying := t.CountStaying()
+	needsTwoDisks := slices.ContainsFunc(t.Assignments[:], func(a shard.Assignment) bool { return a.RequiredDisks() >= 2 })
+	if !needsTwoDisks || staying >= 3 {
+		return nil
+	}
+
+	return []admin.Finding{{
+		Level: admin.Warning,
+		Text: fmt.Sprintf("%s %d: it has %s, and rejects durable calls whenever fewer than two are running", tooFewNodes, t.WantCopies,
+			admin.Plural(staying, "node")),
+		Todo: "Add a node. Or set --copies 1 on all nodes: a node that is alone then acknowledges durable calls on its own disk.",
+	}}
 }

@@ -201,13 +201,7 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 // countUnderReplicated counts the partitions that have fewer copies than configured. Unlike shard.Table.UnderReplicated, which expects only
 // as many copies as can be placed now, it does not expect fewer while a member is down or drained.
 func countUnderReplicated(t *shard.Table, partitions shard.PartitionSet) (count int) {
-	staying := 0
-	for i := range t.Members {
-		if !t.Members[i].IsLeaving() {
-			staying++
-		}
-	}
-
+	staying := t.CountStaying()
 	for p := range partitions.All {
 		if t.Assignments[p].Count(shard.Copy) < min(t.WantCopies, staying-1) {
 			count++

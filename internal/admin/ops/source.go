@@ -383,13 +383,26 @@ func (s *Service) degradedReasons() (why []string) {
 	}
 
 	why = append(why, s.core.StoreWriter.Problems()...)
+	if lone := countLonePartitions(t); lone > 0 && s.cluster.StoreKind() == store.InFiles {
+		why = append(why, fmt.Sprintf("durable calls wait for a second disk in %d of %d partitions", lone, shard.Partitions))
+	}
 	if len(why) == 0 && s.core.IsDegraded() {
-		why = append(why, "the cluster has too few nodes for --copies")
+		why = append(why, tooFewNodes)
 		if !t.IsDegraded() {
 			why[0] = "some copies have not caught up yet"
 		}
 	}
 	return why
+}
+
+// countLonePartitions counts the partitions of the whole cluster that have an owner, but too few holders for a durable change.
+func countLonePartitions(t *shard.Table) (count int) {
+	for p := range t.Assignments {
+		if t.Owner[p] != shard.None && !t.Assignments[p].CanAcknowledge() && !t.IsCutOff {
+			count++
+		}
+	}
+	return count
 }
 
 // Recovery implements admin.GetRecovery.

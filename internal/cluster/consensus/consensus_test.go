@@ -421,7 +421,7 @@ func TestDecommission_ReducesVoters(t *testing.T) {
 	w.step(nodes[0], Decommission{Name: "n3"})
 	w.within(10*time.Second, "a cluster of two", func() bool {
 		table := nodes[0].table
-		return len(table.Members) == 2 && len(table.Voters()) == 1 && table.WantCopies == 1
+		return len(table.Members) == 2 && len(table.Voters()) == 1
 	})
 }
 

@@ -85,8 +85,7 @@ func (m *Machine) joinOrFoundCluster() {
 	}
 
 	if wanted != m.join.wantedCluster {
-		m.join.wantedCluster = wanted
-		m.joining = nil
+		m.join.wantedCluster = wanted // m.joining stays: a broken link must not make the node forget for whom it has voted
 		m.mustSendHeartbeats = true
 	}
 }
@@ -104,14 +103,16 @@ func compareClusters(a, b *Report) int {
 // findOrCreateRaftLog returns the log that a Raft message is for, or nil. It creates a log if the message is from the cluster that this
 // node wants to join, or from a cluster that was recovered from this node's own.
 func (m *Machine) findOrCreateRaftLog(message *Message) *raftLog {
+	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.join.wantedCluster
 	switch {
 	case m.log != nil && m.log.cluster == message.Cluster:
 		return m.log
+	case m.log == nil && !isWanted:
+		return nil
 	case m.joining != nil && m.joining.cluster == message.Cluster:
 		return m.joining
 	}
 
-	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.join.wantedCluster
 	isRecovered := m.log != nil && message.Parent == m.log.cluster && !m.isLinkedToQuorum()
 	if !isWanted && !isRecovered {
 		return nil
@@ -223,7 +224,7 @@ func (m *Machine) startNewClusterLog(id shard.ClusterID, databaseTerms []uint64)
 		m.emitNotice(Recovered, 0, "cluster %s continues as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
 	}
 
-	m.log = bootstrapLog(d.Seal(), m.member)
+	m.log = bootstrapLog(d.seal(), m.member)
 	m.joining = nil
 	m.join.wantedCluster = 0
 	m.join.recoverUntil = 0
@@ -234,6 +235,7 @@ func (d *tableDraft) initFoundingTable() {
 	m := d.machine
 	d.Stage = shard.Forming
 	d.Imported = m.cfg.Imported
+	d.ImportedTerm = m.cfg.ImportedTerm
 	d.Members = []shard.Member{{ID: m.member, Node: m.cfg.Self, Zone: m.cfg.Zone, Voter: true}}
 	for p := 0; d.Imported != 0 && p < shard.Partitions; p++ {
 		d.Assignments[p].Replicas = []shard.Replica{{Member: m.member, Role: shard.Copy, Cold: true}}
@@ -259,6 +261,10 @@ func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 
 	for i := range d.Members {
 		d.Members[i].Voter = d.Members[i].ID == m.member
+	}
+	if len(d.Members) == 1 { // the operator has chosen a single node, which grows like any other (rule 8)
+		d.WantCopies = cmp.Or(m.cfg.Copies, 1)
+		d.setNeedsTwoDisks(false)
 	}
 
 	for p := range d.Assignments {

@@ -59,16 +59,28 @@ func (d *tableDraft) planMembers() {
 	}
 }
 
-// planCopies sets the number of copies per partition. With a file store, the default depends on the number of members. Members then leave
-// only at an operator's request, so a failure never lowers the number of copies.
+// planCopies sets the number of copies per partition. With a file store the default rises to 2 with the third member. It falls only when
+// an operator shrinks the cluster on purpose (rule 8). If it fell with a lost node, money would be on one disk after the next fault.
 func (d *tableDraft) planCopies() {
-	staying := 0
-	for i := range d.Members {
-		staying += boolToInt(!d.Members[i].IsLeaving())
+	switch cfg := &d.machine.cfg; {
+	case cfg.Copies != 0:
+		d.WantCopies = cfg.Copies
+	case cfg.Store != store.InFiles:
+		d.WantCopies = 1
+	case d.CountStaying() >= 3:
+		d.WantCopies = 2
+	case d.Stage == shard.Forming || slices.ContainsFunc(d.Members, d.beginsToLeaveWhileRunning):
+		d.WantCopies = 1
+	default:
+		d.WantCopies = min(d.WantCopies, 2)
 	}
+}
 
-	hasThreeDisks := d.machine.cfg.Store == store.InFiles && staying >= 3
-	d.WantCopies = cmp.Or(d.machine.cfg.Copies, 1+boolToInt(hasThreeDisks))
+// beginsToLeaveWhileRunning reports whether this table is the one that decommissions a member, and whether that member is running.
+func (d *tableDraft) beginsToLeaveWhileRunning(member shard.Member) bool {
+	old := d.machine.table.Member(member.ID)
+	isNew := old != nil && !old.IsLeaving()
+	return isNew && member.IsLeaving() && d.reached[member.ID] != nil
 }
 
 // applySwappedNodeNames renames the members that have come back under each other's names, for example because two volumes were mixed up. A

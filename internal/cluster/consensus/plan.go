@@ -76,6 +76,16 @@ func (m *Machine) newTableDraft() *tableDraft {
 	return &tableDraft{Table: t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
 
+// seal completes the table. It records which partitions stop acknowledging durable changes with it.
+func (d *tableDraft) seal() *shard.Table {
+	for p := range d.Assignments {
+		if d.machine.table.Assignments[p].CanAcknowledge() {
+			d.Assignments[p].LoneSince = d.Term // Seal clears it if the partition still can
+		}
+	}
+	return d.Seal()
+}
+
 func (d *tableDraft) addNotice(kind NoticeKind, text string) {
 	d.notices[Notice{Kind: kind, Text: text}]++
 }
@@ -122,7 +132,7 @@ func (m *Machine) proposeNextTable() {
 		return
 	}
 
-	m.log.proposeTable(d.Table)
+	m.log.proposeTable(d.seal())
 	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
 		n.Partitions = d.notices[n]
 		if n.Kind != Forgotten && n.Kind != Ailing {
@@ -294,11 +304,15 @@ func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 	if len(d.Members) == 1 {
 		d.Stage = shard.Alone
 	}
-	if d.Imported != 0 {
-		return // the next table loads the partitions from the imported files of the bootstrapping node
+	if d.Imported == 0 { // otherwise the next table loads the partitions from the imported files of the bootstrapping node
+		d.assignEmptyPartitions()
 	}
+	d.setNeedsTwoDisks(m.cfg.Expect >= 3)
+}
 
-	for p := range d.Assignments { // there is no state yet, so every replica is in sync from the start
+// assignEmptyPartitions gives each partition all its holders at once. There is no state yet, so nobody has to catch up.
+func (d *tableDraft) assignEmptyPartitions() {
+	for p := range d.Assignments {
 		assignment := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
 		for _, id := range d.targetHolders(p, nil) {
 			assignment.Replicas = append(assignment.Replicas, shard.Replica{Member: id, Role: shard.Copy})
@@ -307,6 +321,13 @@ func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 		d.Assignments[p] = assignment
 	}
 	d.Settled = true
+}
+
+// setNeedsTwoDisks sets shard.Assignment.NeedsTwoDisks for all partitions. Seal corrects it by the wanted and the present copies.
+func (d *tableDraft) setNeedsTwoDisks(isNeeded bool) {
+	for p := range d.Assignments {
+		d.Assignments[p].NeedsTwoDisks = isNeeded
+	}
 }
 
 // repairOrRebalanceAssignments repairs the partitions or, if none needs that and mayRebalance is set, moves them one step on. It reports

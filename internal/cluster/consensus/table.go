@@ -30,6 +30,11 @@ type storedTable struct {
 	// Assignments has unsigned varints. For each partition: its three terms as distances to Term, and the number of its replicas. For each
 	// replica: the member's index, its role, 1 if it is cold (its member has restarted), and HeldUntil.
 	Assignments []byte `msgpack:"lines"`
+
+	// 0.5.0 ignores these, and drops them while it leads.
+	ImportedTerm uint64 `msgpack:"imported_term,omitempty"`
+	TwoDisks     []byte `msgpack:"two_disks,omitempty"`  // a shard.PartitionSet: Assignment.NeedsTwoDisks
+	LoneSince    []byte `msgpack:"lone_since,omitempty"` // unsigned varints: a partition, and its LoneSince as a distance to Term
 }
 
 type storedMember struct {
@@ -49,7 +54,7 @@ type storedMember struct {
 // encodeTable encodes a table into about 12 KB.
 func encodeTable(t *shard.Table) []byte {
 	s := storedTable{Cluster: t.Cluster, Parent: t.Parent, Imported: t.Imported, Term: t.Term, Stage: t.Stage, Copies: t.WantCopies,
-		Settled: t.Settled}
+		Settled: t.Settled, ImportedTerm: t.ImportedTerm}
 	index := make(map[shard.MemberID]uint64, len(t.Members))
 	for i, m := range t.Members {
 		index[m.ID] = uint64(i)
@@ -79,7 +84,39 @@ func encodeTable(t *shard.Table) []byte {
 			put(index[replica.Member], uint64(replica.Role), uint64(boolToInt(replica.Cold)), replica.HeldUntil)
 		}
 	}
+	s.putDiskRules(t)
 	return envelope.Marshal(&s)
+}
+
+func (s *storedTable) putDiskRules(t *shard.Table) {
+	var twoDisks shard.PartitionSet
+	for p := range uint16(shard.Partitions) {
+		a := &t.Assignments[p]
+		if a.NeedsTwoDisks {
+			twoDisks.Add(p)
+		}
+		if a.LoneSince != 0 {
+			s.LoneSince = binary.AppendUvarint(binary.AppendUvarint(s.LoneSince, uint64(p)), t.Term-a.LoneSince)
+		}
+	}
+	if !twoDisks.Empty() {
+		s.TwoDisks = twoDisks[:]
+	}
+}
+
+func (s *storedTable) readDiskRules(t *shard.Table) (ok bool) {
+	var twoDisks shard.PartitionSet
+	copy(twoDisks[:], s.TwoDisks)
+	for p := range twoDisks.All {
+		t.Assignments[p].NeedsTwoDisks = true
+	}
+
+	r := varintReader{rest: s.LoneSince}
+	for len(r.rest) > 0 && !r.isBad {
+		a := &t.Assignments[r.readUvarint(shard.Partitions-1)]
+		a.LoneSince = t.Term - r.readUvarint(t.Term)
+	}
+	return !r.isBad
 }
 
 func boolToInt(on bool) int {
@@ -100,12 +137,12 @@ func decodeTable(b []byte) (*shard.Table, error) {
 
 	isNumbered := s.Cluster != 0 && s.Term != 0 && s.Term <= maxTerm
 	isInRange := len(s.Members) <= MaxMembers && s.Copies >= 0 && s.Copies <= shard.MaxCopies
-	if !isNumbered || !isInRange {
+	if !isNumbered || !isInRange || s.ImportedTerm >= s.Term {
 		return nil, errMalformedTable
 	}
 
 	t := &shard.Table{Cluster: s.Cluster, Parent: s.Parent, Imported: s.Imported, Term: s.Term, Stage: s.Stage, WantCopies: s.Copies,
-		Settled: s.Settled}
+		Settled: s.Settled, ImportedTerm: s.ImportedTerm}
 	for _, m := range s.Members {
 		isValid := m.ID != 0 && m.Presence <= shard.Ended && protocol.ValidPlayer(m.Name)
 		if !isValid || t.Member(m.ID) != nil || t.MemberByName(m.Name) != nil {
@@ -125,6 +162,9 @@ func decodeTable(b []byte) (*shard.Table, error) {
 		if !r.readAssignment(t, &t.Assignments[p]) {
 			return nil, fmt.Errorf("%w: partition %d", errMalformedTable, p)
 		}
+	}
+	if !s.readDiskRules(t) {
+		return nil, fmt.Errorf("%w: the partitions without enough holders", errMalformedTable)
 	}
 	return t.Seal(), nil
 }

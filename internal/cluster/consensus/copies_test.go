@@ -1,0 +1,153 @@
+package consensus
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// checkDisks fails the test unless the table wants so many copies, and each partition requires so many disks.
+func checkDisks(t *testing.T, when string, table *shard.Table, copies, disks int) {
+	t.Helper()
+	other := slices.IndexFunc(table.Assignments[:], func(a shard.Assignment) bool { return a.RequiredDisks() != disks })
+	if table.WantCopies != copies || other >= 0 {
+		t.Errorf("%s: copies = %d, first partition that does not require %d disks = %d; want %d and none", when, table.WantCopies, disks,
+			other, copies)
+	}
+}
+
+func (w *world) awaitMembers(count int) *shard.Table {
+	w.t.Helper()
+	w.within(20*time.Second, "the members", func() bool { return w.isSettled() && len(w.nodes[0].table.Members) == count })
+	return w.nodes[0].table
+}
+
+func TestCopies_StayWhenNodesAreLost(t *testing.T) {
+	for _, removal := range []Event{Forget{Name: "n3"}, Decommission{Name: "n3"}} {
+		w := newWorld(t, withFiles)
+		nodes := w.form("", "", "")
+		w.kill(nodes[2])
+		w.within(10*time.Second, "two nodes", w.serves)
+		w.step(nodes[0], removal)
+		checkDisks(t, "with two survivors", w.awaitMembers(2), 2, 2)
+	}
+}
+
+func TestCopies_FallWhenRunningNodeIsDecommissioned(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "", "")
+	w.step(nodes[0], Decommission{Name: "n4"})
+	w.within(10*time.Second, "the handover", func() bool { return !holdsAnyPartition(nodes[0].table, nodes[3].member) })
+
+	w.kill(nodes[2]) // n4 has not been switched off yet
+	w.within(10*time.Second, "the failover", w.serves)
+	w.step(nodes[0], Forget{Name: "n3"})
+	checkDisks(t, "after a loss that follows a decommission", w.awaitMembers(3), 2, 2)
+
+	w.kill(nodes[3])
+	third := w.start("n5", "", nil)
+	w.within(20*time.Second, "a third member", func() bool { return w.isSettled() && len(nodes[0].table.Members) == 3 })
+	w.step(nodes[0], Decommission{Name: "n5"})
+	w.within(10*time.Second, "the handover", func() bool { return !holdsAnyPartition(nodes[0].table, third.member) })
+	w.kill(third)
+	checkDisks(t, "after shrinking to two", w.awaitMembers(2), 1, 1)
+
+	w.start("n6", "", nil)
+	checkDisks(t, "with three again", w.awaitMembers(3), 2, 2)
+}
+
+func TestCopies_RecoveryOntoOneNodeNeedsOneDisk(t *testing.T) {
+	for copies, want := range map[int]int{0: 1, 2: 2} {
+		cfg := withFiles
+		cfg.Copies = copies
+		w := newWorld(t, cfg)
+		nodes := w.form("", "", "")
+		w.kill(nodes[:2]...)
+		w.run(time.Second, func() bool { return false })
+		w.step(nodes[2], Recover{})
+		checkDisks(t, "after the recovery", w.awaitMembers(1), want, 1)
+	}
+}
+
+// Forgetting the last copy must not make an earlier one look complete.
+func TestTable_KnowsWhoHasMissedNothing(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "", "", "")
+	w.within(10*time.Second, "the table to settle", w.isSettled)
+	holders := w.nodes[0].table.Assignments[0].Replicas
+	nodeOf := func(r shard.Replica) *node {
+		return nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.member == r.Member })]
+	}
+	owner, first, second := nodeOf(holders[0]), nodeOf(holders[1]), nodeOf(holders[2])
+	line := func() *shard.Assignment { return &owner.table.Assignments[0] }
+	hasMissedNothing := func(n *node) bool {
+		i := slices.IndexFunc(line().Replicas, isReplicaOf(n.member))
+		return i >= 0 && line().HasMissedNothing(line().Replicas[i])
+	}
+
+	w.kill(first)
+	w.within(10*time.Second, "one copy", func() bool { return line().Count(shard.Copy) == 1 })
+	w.kill(second)
+	w.within(10*time.Second, "a lone owner", func() bool { return !line().CanAcknowledge() })
+	if hasMissedNothing(first) || !hasMissedNothing(second) {
+		t.Errorf("HasMissedNothing = %v and %v, want it only for the copy that left last", hasMissedNothing(first), hasMissedNothing(second))
+	}
+
+	w.step(owner, Forget{Name: second.cfg.Self.Name})
+	w.never(5*time.Second, "the copy that left first counts as complete", func() bool { return hasMissedNothing(first) })
+}
+
+// A leader of 0.5.0 drops the fields that it does not know. Its tables mean what they meant to it.
+func TestTable_WithoutDiskRules(t *testing.T) {
+	table := &shard.Table{Cluster: 1, Term: 9, WantCopies: 2, ImportedTerm: 1, Members: []shard.Member{
+		{ID: 5, Node: shard.NodeID{Name: "a"}, Voter: true}, {ID: 6, Node: shard.NodeID{Name: "b"}}}}
+	owner := shard.Replica{Member: 5, Role: shard.Owner}
+	table.Assignments[0] = shard.Assignment{NeedsTwoDisks: true, LoneSince: 3, Replicas: []shard.Replica{owner}}
+	table.Assignments[1] = shard.Assignment{Replicas: []shard.Replica{owner, {Member: 6, Role: shard.Spare, HeldUntil: 4}}}
+
+	decoded, err := decodeTable(encodeTable(table))
+	if err != nil || decoded.ImportedTerm != 1 || decoded.Assignments[0].CanAcknowledge() || decoded.Assignments[0].LoneSince != 3 {
+		t.Fatalf("decodeTable = %+v, %v; want the fields that were encoded", decoded.Assignments[0], err)
+	}
+
+	var stored storedTable
+	must(envelope.Unmarshal(encodeTable(table), &stored))
+	stored.ImportedTerm, stored.TwoDisks, stored.LoneSince = 0, nil, nil
+	old, err := decodeTable(envelope.Marshal(&stored))
+	if err != nil || !old.Assignments[0].CanAcknowledge() || old.Assignments[1].CanAcknowledge() {
+		t.Errorf("decodeTable = %+v, %v; want two disks only for the partition that has had a copy", old.Assignments[:2], err)
+	}
+}
+
+// A blank node can be a voter before it has a table. Two votes in one term could elect two leaders.
+func TestJoin_KeepsVoteThroughBrokenLinks(t *testing.T) {
+	m, err := New(Config{Self: shard.NodeID{Name: "blank"}, HasSeeds: true})
+	must(err)
+
+	isGranted := func(candidate shard.MemberID, name string) (is bool) {
+		from := shard.NodeID{Name: name, Boot: 1 << 32}
+		m.Step(0, LinkUp{ID: from})
+		m.Step(0, ReportReceived{From: from, Report: &Report{Member: candidate, Cluster: 7}})
+		request := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(candidate)), To: new(uint64(m.member)), Term: new(uint64(5)),
+			LogTerm: new(uint64(4)), Index: new(uint64(9))}
+		for _, a := range m.Step(0, MessageReceived{From: from, Message: Message{Raft: marshal(request), Cluster: 7}}) {
+			if sent, ok := a.(Send); ok {
+				response := new(raftpb.Message)
+				must(proto.Unmarshal(sent.Raft, response))
+				is = !response.GetReject()
+			}
+		}
+		m.Step(0, LinkDown{ID: from})
+		return is
+	}
+
+	if first, second := isGranted(11, "a"), isGranted(13, "b"); !first || second {
+		t.Errorf("votes in one term = %v and %v, want only the first", first, second)
+	}
+}
