@@ -242,6 +242,7 @@ func (p *partition) handleUpdate(u *update) {
 	c.applied = u.number
 	if u.position > 0 {
 		p.stored = u.stored
+		p.storedBatch = u.storedBatch
 		p.isRestored = u.isRestored
 	}
 	if u.isDurable {

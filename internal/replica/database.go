@@ -22,9 +22,7 @@ func (sw *StoreWriter) recordWriteResult(b *sealedBatch, refusal *store.Refusal)
 	switch {
 	case refusal == nil:
 		sw.metrics.written.Add(float64(len(b.records)))
-		if v := (store.Version{Term: b.term, Count: b.serial}); sw.lastBatches[b.partitionID].Before(v) {
-			sw.lastBatches[b.partitionID] = v
-		}
+		sw.expectBatch(b.partitionID, store.Version{Term: b.term, Count: b.serial})
 	case refusal.Reason == store.Locked:
 		sw.locked = append(sw.locked, b)
 	case refusal.Reason == store.WentBack:
@@ -46,6 +44,38 @@ func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 		sw.mu.Lock()
 		defer sw.mu.Unlock()
 		sw.locked = append(sw.locked, batches...)
+	}
+}
+
+// checkBeforeNewTerms makes sure that the database still has what former owners have written, before a new owner's first batch. That batch
+// would hide the loss. Example: a zone fails with a node and the database's primary, and the standby lacks that node's last deposit.
+func (sw *StoreWriter) checkBeforeNewTerms(ctx context.Context, batches []*sealedBatch) error {
+	isNeeded := false
+	sw.mu.Lock()
+	for _, b := range batches {
+		if b.after == 0 && !b.reliesOn.IsZero() {
+			isNeeded = true
+			sw.expectBatch(b.partitionID, b.reliesOn)
+		}
+	}
+	sw.mu.Unlock()
+
+	if !isNeeded {
+		return nil
+	}
+	if err := sw.checkDatabaseForLostWrites(ctx); !errors.Is(err, errWentBack) {
+		return err
+	}
+	for _, b := range batches {
+		b.reliesOn = store.Version{} // everything will be written again
+	}
+	return nil
+}
+
+// expectBatch records that the database has had a batch. sw.mu must be locked.
+func (sw *StoreWriter) expectBatch(partitionID uint16, batch store.Version) {
+	if sw.lastBatches[partitionID].Before(batch) {
+		sw.lastBatches[partitionID] = batch
 	}
 }
 
@@ -74,7 +104,10 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	sw.metrics.wentBack.Inc()
 	sw.opt.Log.Error("the database went back: it has lost writes that it had committed. What is in memory is written again")
 	for p := range sw.partitions.allLocked {
-		p.stored = store.Version{} // also on a copy: the owner may die before it has written everything again
+		p.forgetWhatIsStored() // also on a copy: the owner may die before it has written everything again
+		if b := p.writes.sealed; b != nil {
+			b.isComplete = false // it has only the latest changes
+		}
 		if p.isPersistedByThisNode() {
 			p.writes.position = 0
 			p.queueAllRecordsForWrite()

@@ -497,6 +497,7 @@ func (p *partition) sendUpdate(f *follower, u *update) {
 	if f.phase == streamLive {
 		u.position = p.lastPosition
 		u.stored = p.stored
+		u.storedBatch = p.storedBatch
 		u.isRestored = p.isRestored
 		f.lastProgress.position = u.position
 		f.lastProgress.stored = u.stored

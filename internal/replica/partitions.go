@@ -96,6 +96,8 @@ type partition struct {
 	alarms     alarmSet
 	stored     store.Version // every change up to this one is persisted, as far as this node knows
 
+	storedBatch store.Version // see update.storedBatch
+
 	// isRestored means that all entities with unfinished work are in memory, or have an alarm. After a start from the store the owner has
 	// to look for them.
 	isRestored bool
@@ -232,11 +234,16 @@ func (p *partition) dropAllRecords(alsoFromFiles bool) {
 	}
 	p.records = nil
 	p.alarms = alarmSet{}
-	p.stored = store.Version{}
+	p.forgetWhatIsStored()
 	p.isRestored = false
 	p.copy = copyState{releasingSince: p.copy.releasingSince}
 	p.writes.erase = p.writes.erase || alsoFromFiles && p.parent.opt.Store == store.InFiles
 	p.blockReadsUntilWritten()
+}
+
+func (p *partition) forgetWhatIsStored() {
+	p.stored = store.Version{}
+	p.storedBatch = store.Version{}
 }
 
 // Keys returns the chosen keys of the entities of a partition, sorted. isChosen runs under the partition's lock.

@@ -116,6 +116,7 @@ type sealedBatch struct {
 	changes     []*unsavedChanges // of these records
 	term        uint64            // set when it is taken
 	after       uint64
+	reliesOn    store.Version // the partition's storedBatch when it is taken
 	serial      uint64
 	takenAt     time.Time
 	position    uint64
@@ -422,6 +423,7 @@ func (ps *Partitions) takeBatchToWrite(partitionID uint16) *sealedBatch {
 		b.isTaken = true
 		b.term = p.assignment.Term
 		b.after = p.writes.serial
+		b.reliesOn = p.storedBatch
 		p.writes.mustRewriteTerm = false
 		return b
 	}
@@ -462,6 +464,9 @@ func (ps *Partitions) handleWriteResult(b *sealedBatch, refusal *store.Refusal) 
 	case b.epoch != s.epoch:
 	case refusal == nil:
 		s.serial = b.serial
+		if ps.opt.Store == store.InDatabase {
+			p.storedBatch = store.Version{Term: b.term, Count: b.serial}
+		}
 	default:
 		b.isComplete = false
 		s.serial = 0

@@ -292,6 +292,10 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 
 // writeOnce gives batches to the store once. Unless it returns an error, it passes the results on to the partitions.
 func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) error {
+	if err := sw.checkBeforeNewTerms(ctx, sealed); err != nil {
+		return err
+	}
+
 	batches := make([]store.Batch, len(sealed))
 	for i, b := range sealed {
 		batches[i] = b.toStoreBatch()

@@ -47,6 +47,10 @@ type update struct {
 	position   uint64        // the follower now has all changes up to here; 0: it is catching up, so ignore the next two fields
 	stored     store.Version // every change up to this one is persisted
 	isRestored bool          // all entities with unfinished work are in memory, or have an alarm
+
+	// storedBatch is the term and the serial of a batch of the database. If the database has that batch, it has everything up to stored.
+	// It is zero with files, and from 0.5.0.
+	storedBatch store.Version
 }
 
 func (u *update) appendEncoded(b []byte) []byte {
@@ -55,7 +59,11 @@ func (u *update) appendEncoded(b []byte) []byte {
 		b = wire.AppendUint(b, n)
 	}
 	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, u.isDurable), u.hasMore), u.isRestored)
-	return wire.AppendBin(b, u.body)
+	b = wire.AppendBin(b, u.body)
+	if u.storedBatch.IsZero() {
+		return b
+	}
+	return wire.AppendUint(wire.AppendUint(b, u.storedBatch.Term), u.storedBatch.Count)
 }
 
 // parseUpdate decodes an update, whose key and body alias e.
@@ -73,6 +81,9 @@ func parseUpdate(e *envelope.Envelope) (u update, ok bool) {
 	u.hasMore = r.readBool()
 	u.isRestored = r.readBool()
 	u.body = r.readBytes()
+	if len(r.Rest()) > 0 {
+		u.storedBatch = r.readVersion()
+	}
 	return u, !r.isBad
 }
 
