@@ -175,7 +175,7 @@ func (c *client) act() {
 	}
 
 	if k == nil {
-		if n := w.slots[c.rnd.IntN(len(w.slots))]; (w.now() >= c.next || w.quiet) && n.runs() {
+		if n := w.slots[c.rnd.IntN(len(w.slots))]; (w.now() >= c.next || w.quiet) && n.isOpen() {
 			c.connect(n)
 		}
 		return
@@ -197,7 +197,7 @@ func (c *client) act() {
 		return
 	}
 
-	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(24) == 0 {
+	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(w.callOdds) == 0 {
 		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(9); {
 		case what > 6:
 			c.callShop([]string{"sell", "sell", "sell", "order", "order", "open", "open", "buy"}[c.rnd.IntN(8)])
@@ -223,6 +223,9 @@ func (c *client) act() {
 		}
 	}
 }
+
+// isOpen reports whether a node takes connections. A real one rejects them at once until a table lists its process.
+func (n *node) isOpen() bool { return n.runs() && n.machine.Table().MemberOf(n.id) != nil }
 
 func (c *client) say() {
 	c.call(lobby, "say", part.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
@@ -410,7 +413,7 @@ func (c *client) pushed(p wire.Push) {
 	}
 
 	c.logf("push %d %s", p.Offset, p.Event)
-	before, isAcrossFork := c.offset, w.hasForkSince(c.pushedAt)
+	before, isAcrossFork := c.offset, w.hasForkSince(c.pushedAt-staleTime)
 	c.offset, c.pushedAt = p.Offset, w.now()
 	if string(p.Event) == "state" {
 		if c.awaitsState { // a HELLO that the gateway had to repeat may have got some pushes at first, and then "state"

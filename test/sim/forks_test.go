@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/base/timing"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -13,8 +14,10 @@ import (
 // discard. A check may excuse only what was going on near a fork.
 
 const (
-	persistTime = time.Second  // a healthy store has a change after this time
-	rejoinTime  = timing.Lease // after a fork, the time until all nodes have the table, and have discarded their own history
+	persistTime = time.Second // a healthy store has a change after this time
+	// staleTime is for how long after a fork a gateway may still write pushes of the discarded history: until it has the table. That
+	// excuses a gap in a stream, but no call that is made after the fork may be lost.
+	staleTime = timing.Lease
 )
 
 type span struct{ from, until time.Duration }
@@ -24,17 +27,18 @@ type forks struct {
 	spans       []span
 	healthyFrom time.Duration // since then the lobby's changes can be persisted
 	safeUntil   time.Duration // the lobby's changes until then are persisted
+	copiedUntil time.Duration // the changes until then are on the disks of two nodes
 }
 
 func (f *forks) hasAny() bool { return len(f.spans) > 0 }
 
-// add records a fork that has lost the changes since from.
-func (f *forks) add(from, now time.Duration) {
+// add records a fork that has lost the changes of a time.
+func (f *forks) add(from, until time.Duration) {
 	if last := len(f.spans) - 1; last >= 0 && from <= f.spans[last].until {
-		f.spans[last] = span{from: min(from, f.spans[last].from), until: now + rejoinTime}
+		f.spans[last] = span{from: min(from, f.spans[last].from), until: until}
 		return
 	}
-	f.spans = append(f.spans, span{from: from, until: now + rejoinTime})
+	f.spans = append(f.spans, span{from: from, until: until})
 }
 
 func (f *forks) overlap(during span) bool {
@@ -46,21 +50,34 @@ func (w *world) hasForkSince(then time.Duration) bool {
 	return w.forks.overlap(span{from: then, until: w.now()})
 }
 
+// recordFork is called for each notice of a node.
+func (w *world) recordFork(kind consensus.NoticeKind) {
+	switch {
+	case kind == consensus.Partial:
+		w.forks.add(w.forks.copiedUntil, w.now())
+	case kind == consensus.FromStore, kind == consensus.Recovered, kind == consensus.Founded && w.tables > 0:
+		w.forks.add(w.forks.safeUntil, w.now())
+	}
+}
+
 // watchForks is called in each step, and for each new table.
 func (w *world) watchForks() {
 	f, now := &w.forks, w.now()
 	if slices.ContainsFunc(w.slots, func(n *node) bool { return !n.dead && n.isCutOff }) {
-		f.add(now, now)
+		f.add(now, now+step)
 	}
 
 	if w.resets {
-		w.guesses.add(now, now)
+		w.guesses.add(now, now+timing.Lease)
 	}
 
 	if !slices.ContainsFunc(w.slots, (*node).canPersistLobby) || slices.ContainsFunc(w.disks, (*disk).isImpaired) {
 		f.healthyFrom = now
 	} else if now-f.healthyFrom > persistTime {
 		f.safeUntil = now - persistTime
+		if !slices.ContainsFunc(w.slots, func(n *node) bool { return !n.dead && n.hasLonePartition }) {
+			f.copiedUntil = f.safeUntil
+		}
 	}
 }
 

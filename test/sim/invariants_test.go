@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -21,23 +22,50 @@ import (
 // checkDurable is called when a client sees a durable change. The change must be in the store by then, and on two disks if the cluster
 // has two copies. A disk that was wiped or corrupted after notBefore may have had it.
 func (w *world) checkDurable(key, what string, notBefore time.Duration, hasChange func(state.Sections) bool) {
-	if w.database != nil && !hasChange(w.database.Peek(key)) {
+	mayHaveLost := func(lostAt time.Duration) bool { return lostAt > 0 && lostAt >= notBefore }
+	if w.database != nil && !hasChange(w.database.Peek(key)) && !mayHaveLost(w.databaseLostAt) {
 		w.fail("durability: %s of %s is acknowledged, but not in the database", what, key)
 	}
-	if w.cfg.Store != store.InFiles {
+	if w.cfg.Store != store.InFiles || w.backup != nil && hasChange(w.backup.Peek(key)) { // restored state counts as acknowledged
 		return
 	}
 
 	count := 0
 	for _, d := range w.disks {
-		if d.lostAt > 0 && d.lostAt >= notBefore || hasChange(d.files.Peek(key)) {
+		if mayHaveLost(d.lostAt) || hasChange(d.files.Peek(key)) {
 			count++
 		}
 	}
 	if count < w.durableDisks {
 		w.fail("durability: %s of %s is acknowledged, but on %d disks, want %d", what, key, count, w.durableDisks)
 	}
+
+	// This is rule 8, which is stricter than the promise. To break the promise too, a bug needs one more fault, and so many more seeds.
+	table := w.newestTable()
+	for _, r := range table.Assignments[shard.PartitionOf(key)].Replicas {
+		holder := w.nodeNamed(table.Member(r.Member).Node.Name)
+		d := w.disks[holder.slot]
+		isTrusted := d.raft.member == r.Member && !d.isSpoiled
+		if r.IsHolder() && isTrusted && !hasChange(d.files.Peek(key)) {
+			w.fail("durability: %s of %s is acknowledged, but not on the disk of the holder %s", what, key, holder.id.Name)
+		}
+	}
 }
+
+// checkMark is called when a node marks an intact entity as damaged. While only one disk is bad, a repair must always be possible.
+func (w *world) checkMark(d *disk, key string) {
+	if w.durableDisks == 2 && !d.isSpoiled {
+		w.fail("repair: a healthy disk has %s, and a mark of damage replaces it", key)
+	}
+}
+
+// newestTable returns the last table that any node has saved.
+func (w *world) newestTable() *shard.Table {
+	byTerm := func(a, b *node) int { return cmp.Compare(a.machine.Table().Term, b.machine.Table().Term) }
+	return slices.MaxFunc(w.slots, byTerm).machine.Table()
+}
+
+func (w *world) nodeNamed(name string) *node { return w.slots[name[1]-'1'] }
 
 // idleCheckInterval is no multiple of the nodes' tick, so that the checks meet all its phases.
 const idleCheckInterval = 495 * time.Millisecond

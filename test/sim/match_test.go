@@ -299,7 +299,7 @@ func (p *member) checkOffset(push wire.Push) {
 	if string(push.Event) != "state" {
 		want++
 	}
-	isChecked := hasJoined && p.sockets == 1 && !p.w.hasForkSince(p.since)
+	isChecked := hasJoined && p.sockets == 1 && !p.w.hasForkSince(p.since-staleTime)
 	if isChecked && string(push.Topic) == p.topic && push.Offset != 0 && push.Offset != want {
 		p.w.fail("%s got %s with offset %d, want %d", p.name, push.Event, push.Offset, want)
 	}

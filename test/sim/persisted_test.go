@@ -13,6 +13,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/state"
+	"gamed/internal/store/storetest"
 	"gamed/internal/wire"
 )
 
@@ -32,7 +33,13 @@ func (w *world) checkPersisted() {
 					continue
 				}
 				for name, s := range w.storesOf(key) {
+					if w.hasRotted(s, key) {
+						continue
+					}
 					for _, section := range differingSections(committed, s.Peek(key), table) {
+						if *follow == key {
+							w.logf("section %q: %s has %q, and %s has %q", section, n.id.Name, committed[section], name, s.Peek(key)[section])
+						}
 						unsaved = append(unsaved, fmt.Sprintf("persistence: section %q of %s differs between %s and %s", section, key, n.id.Name, name))
 					}
 				}
@@ -40,6 +47,11 @@ func (w *world) checkPersisted() {
 		}
 		return unsaved
 	})
+}
+
+// hasRotted reports whether a block went bad under a running node. Nothing need find that before the next read or the daily scrub.
+func (w *world) hasRotted(s *storetest.Memory, key string) bool {
+	return slices.ContainsFunc(w.disks, func(d *disk) bool { return d.files == s && d.isSpoiled }) && s.Peek(key)[state.DamagedSection] != nil
 }
 
 // committedState returns nil if the node does not have the entity, or its worker is busy.

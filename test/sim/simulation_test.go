@@ -37,15 +37,20 @@ const followAll = "all"
 // seeds runs f for the usual number of seeds. The full tier has 60 seeds; these and GAMED_MINUTES are divided by share.
 func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	t.Helper()
+	if *huntTime > 0 {
+		hunt(t, f)
+		return
+	}
+
 	count := tier.Pick(usual, usual, max(usual, 60/share))
 	for seed := range tier.Seeds(t, count, tier.SoakTime()/time.Duration(share)) {
 		w := simulate(t, seed, f)
-		if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
-			if isExpectedFailure(t.Name(), w.trace[i]) {
-				t.Logf("seed %d, as expected: %s", seed, w.trace[i])
-			} else {
-				t.Errorf("seed %d: %s", seed, w.trace[i])
-			}
+		switch failure := w.failure(); {
+		case failure == "":
+		case isExpectedFailure(t.Name(), failure):
+			t.Logf("seed %d, as expected: %s", seed, failure)
+		default:
+			t.Errorf("seed %d: %s", seed, failure)
 		}
 		if t.Failed() || *follow != "" {
 			t.Log("\n" + strings.Join(w.trace, "\n"))
@@ -54,12 +59,21 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	}
 }
 
+// failure returns the line of the trace that says why the run has failed, or "".
+func (w *world) failure() string {
+	if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
+		return w.trace[i]
+	}
+	return ""
+}
+
 // simulate runs a scenario, repairs all faults and checks the invariants. The same seed always gives the same trace.
 func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
 	w := &world{rnd: stream(1), noise: stream(2), versions: stream(4), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
 		sessionTTL: 10 * time.Minute, idleTimeout: time.Second, replyTimeout: 90 * time.Second, messages: map[envelope.Kind]int{},
-		reached: map[string]bool{}, guests: map[string]part.Identity{}, durableDisks: 1}
+		reached: map[string]bool{}, guests: map[string]part.Identity{}, durableDisks: 1,
+		mutes: map[[2]int]bool{}, faults: faultCounts{}, proposed: map[shard.ClusterID]uint64{}, callOdds: 24}
 	w.resetBounds()
 	tier.InFakeTime(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts, session ids and the games' generators
@@ -85,6 +99,14 @@ var kinds = []string{"memory", "files", "database", "database+dirs"}
 
 // startNodes starts the nodes of a new cluster.
 func (w *world) startNodes(nodes, copies int, quorum bool, kind string) {
+	w.configure(nodes, copies, quorum, kind)
+	for range nodes {
+		w.addNode()
+	}
+}
+
+// configure sets the flags of a cluster that expects so many nodes.
+func (w *world) configure(nodes, copies int, quorum bool, kind string) {
 	w.logf("%d nodes, %d copies, quorum %v, %s", nodes, copies, quorum, kind)
 	w.cfg = consensus.Config{Name: "sim", HasSeeds: true, Expect: nodes, Copies: copies, ServesWhenCutOff: !quorum,
 		HasDir:       strings.HasSuffix(kind, "s"),
@@ -94,12 +116,13 @@ func (w *world) startNodes(nodes, copies int, quorum bool, kind string) {
 	} else if kind != "memory" {
 		w.cfg.Store, w.database = store.InDatabase, storetest.NewDatabase()
 		w.database.Delay = time.Duration(w.rnd.Int64N(int64(4 * step)))
+		w.watchStore(w.database)
 	}
 
-	w.quiet = true
-	for range nodes {
-		w.addNode()
+	if nodes >= 3 && copies != 1 {
+		w.durableDisks = 2
 	}
+	w.quiet = true
 }
 
 // buildCluster starts a cluster without clients, and waits until it serves.
@@ -138,17 +161,20 @@ func (w *world) addClient(name string) *client {
 // build starts a cluster, and clients that play at random. Most of them stay in the lobby; the others come and go, so they are evicted.
 func (w *world) build(nodes, copies int, quorum bool, kind string) {
 	w.startNodes(nodes, copies, quorum, kind)
-	for i := range 14 {
+	w.addPlayers(8, 6)
+	w.settle()
+	w.quiet = false
+	w.run(500*time.Millisecond, nil)
+}
+
+func (w *world) addPlayers(members, visitors int) {
+	for i := range members + visitors {
 		c := w.addClient(fmt.Sprint("p", i))
-		c.isVisitor = i >= 8
+		c.isVisitor = i >= members
 		if !c.isVisitor {
 			c.call(lobby, "join", nil, 0, nil)
 		}
 	}
-
-	w.settle()
-	w.quiet = false
-	w.run(500*time.Millisecond, nil)
 }
 
 // settle waits until all nodes have the same table with all copies, and every call has a reply.
@@ -159,16 +185,15 @@ func (w *world) settle() {
 	if !w.run(2*time.Minute+w.extraCatchUpTime(), isSettled) && !w.run(w.extraProbation(), isSettled) {
 		w.fail("the cluster has not settled two minutes after the last fault: %s", why)
 	}
-	if len(w.slots) >= 3 && w.cfg.Copies != 1 { // while a cluster forms, its first node may acknowledge alone
+	if len(w.slots) >= 3 && w.cfg.Copies != 1 { // a node that grows into a cluster may acknowledge alone until now
 		w.durableDisks = 2
 	}
 }
 
 func (w *world) unsettled() string {
-	for slot, n := range w.slots {
-		if n.dead {
-			w.start(slot)
-		}
+	w.startDeadNodes()
+	if w.operator.isBusy() || slices.ContainsFunc(w.slots, func(n *node) bool { return n.dead }) {
+		return "the operator has not finished"
 	}
 
 	t := w.slots[0].machine.Table()
@@ -238,168 +263,6 @@ func (w *world) wrong() string {
 	return ""
 }
 
-// sparable reports whether gamed guarantees that no money is lost if n exits now. With a store it always does.
-func (w *world) sparable(n *node) bool { return w.cfg.Store != store.InMemory || w.isReplaceable(n) }
-
-// isReplaceable reports whether, in every table in use, other nodes hold all of n's data: in memory or, with files, on their disks.
-func (w *world) isReplaceable(n *node) bool {
-	for _, o := range w.slots {
-		t := o.machine.Table()
-		self := t.MemberByName(n.id.Name)
-		if self == nil || o.dead && !w.cfg.HasDir {
-			continue
-		}
-
-		remains := func(s shard.Replica) bool {
-			m := t.Member(s.Member)
-			holder := w.slots[m.Node.Name[1]-'1']
-			isThere := holder.id == m.Node && !holder.dead && holder.leaves == 0 || w.cfg.Store == store.InFiles
-			return s.IsHolder() && m != self && isThere
-		}
-
-		for _, line := range &t.Assignments {
-			// A spare counts too. If its successor was dead before it took over, the spare has the only state.
-			holds := slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == self.ID })
-			if holds && !slices.ContainsFunc(line.Replicas, remains) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-func (w *world) hasDisk(slot int, id shard.MemberID) bool {
-	_, member, err := consensus.ReadLog(w.disks[slot].log)
-	return err == nil && member == id
-}
-
-// mayWipe reports whether a cluster recovers automatically from the loss of a node's data directory.
-func (w *world) mayWipe(n *node) bool {
-	t := w.slots[0].machine.Table()
-	isAtRest := !slices.ContainsFunc(w.slots, func(o *node) bool { return o.dead || o.draining || o.machine.Table().Hash() != t.Hash() })
-	isAtRest = isAtRest && !slices.ContainsFunc(w.slots, (*node).hasProposedTable) // that table may make n the only holder of a partition
-	hasAllDisks := !slices.ContainsFunc(t.Members, func(m shard.Member) bool { return !w.hasDisk(int(m.Node.Name[1]-'1'), m.ID) })
-	return w.cfg.HasDir && isAtRest && hasAllDisks && t.Settled && len(t.Voters()) >= 3 && (w.database != nil || w.isReplaceable(n))
-}
-
-func (n *node) hasProposedTable() bool { return n.isSavingLog || len(n.w.disks[n.slot].raft.terms) > 0 }
-
-// clogTime is how long the fault "clog" lasts.
-const clogTime = 2 * time.Second
-
-// do injects or repairs one fault. See TestSimScripts for the syntax.
-func (w *world) do(line string) {
-	w.logf("> %s", line)
-	words := append(strings.Fields(line), "")
-	at := func(i int) *node { return w.slots[words[i][0]-'1'] }
-	w.hasOutages = w.hasOutages || !slices.Contains([]string{"stop", "start", "lose", "call", "mend"}, words[0])
-	switch words[0] {
-	case "call":
-		for _, c := range w.clients[:8] {
-			c.callShop(words[1])
-		}
-	case "sleep":
-		d, _ := time.ParseDuration(words[1])
-		for _, c := range w.clients[:8] {
-			c.sleep(d)
-		}
-	case "kill":
-		if w.sparable(at(1)) {
-			at(1).kill(words[2] == "dark")
-		}
-	case "wipe":
-		if n := at(1); w.mayWipe(n) {
-			n.kill(false)
-			w.disks[n.slot] = w.newDisk()
-			w.disks[n.slot].lostAt = w.now()
-		}
-	case "cut-power":
-		for _, n := range w.slots {
-			if w.cfg.Store != store.InMemory {
-				n.kill(true)
-			}
-		}
-	case "store-down":
-		w.disks[at(1).slot].files.SetDown(true)
-		w.disks[at(1).slot].isFailing = true
-		if w.database != nil {
-			w.database.SetDown(true)
-		}
-	case "start":
-		if at(1).dead {
-			w.start(at(1).slot)
-		}
-	case "add":
-		w.addNode()
-	case "spoil":
-		w.spoilDisk(at(1), words[2])
-	case "gray":
-		w.setGrayFault(at(1).slot, words[2])
-	case "leak":
-		w.disks[at(1).slot].gray.leakedPercent = 10 + w.rnd.IntN(60)
-	case "move":
-		if n := at(1); n.runs() {
-			n.cordon(!n.isCordoned)
-		}
-	case "slow-disk":
-		w.disks[at(1).slot].files.SetSlow(3 * time.Second)
-		w.disks[at(1).slot].isFailing = true
-	case "drain", "stop":
-		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 1 {
-			n.draining = true
-			n.step(consensus.Drain{On: true, IsStop: words[0] == "stop"})
-		}
-	case "pause":
-		d, _ := time.ParseDuration(words[2])
-		at(1).wakes = w.now() + d
-	case "split", "reset":
-		w.resets = words[0] == "reset"
-		side := func(slot int) int {
-			return strings.Count(words[1][:1+strings.IndexByte(words[1], byte('1'+slot))], "|")
-		}
-		for a := range w.slots {
-			for b := range w.slots {
-				w.cuts[[2]int{a, b}] = side(a) != side(b)
-			}
-		}
-	case "cut", "uncut":
-		w.cuts[[2]int{at(1).slot, at(2).slot}] = words[0] == "cut"
-	case "lose":
-		if e := at(1).ends[at(2).id]; e != nil && at(1).runs() {
-			e.close(consensus.LinkDown{Closed: true})
-		}
-	case "clog":
-		for _, e := range at(1).ends {
-			e.full = w.now() + clogTime
-		}
-	case "mend":
-		clear(w.cuts)
-		for _, n := range w.slots {
-			n.cordon(false)
-		}
-		for _, d := range w.disks {
-			d.files.SetDown(false)
-			d.files.SetSlow(0)
-			d.gray = grayFault{}
-			d.isFailing = false
-		}
-		w.resets = false
-		if w.database != nil {
-			w.database.SetDown(false)
-		}
-	default:
-		w.fail("no such fault: %s", line)
-	}
-}
-
-// cordon drains a node that keeps running, or ends that.
-func (n *node) cordon(isOn bool) {
-	if n.isCordoned != isOn && !n.draining {
-		n.isCordoned = isOn
-		n.Submit(consensus.Drain{On: isOn})
-	}
-}
-
 // TestSim injects random faults that overlap.
 func TestSim(t *testing.T) { seeds(t, 4, 1, func(w *world) { w.hurt(10) }) }
 
@@ -425,6 +288,11 @@ func (w *world) hurt(faults int) {
 
 // makeFaults injects random faults from a menu, and lets some time pass after each. A and B stand for random nodes.
 func (w *world) makeFaults(menu []string, faults int) {
+	if w.aims {
+		w.aimFaults(menu, 3*faults)
+		return
+	}
+
 	r := w.rnd
 	nodes := len(w.slots)
 	for range faults {
@@ -469,13 +337,16 @@ func (w *world) makeFaults(menu []string, faults int) {
 //	4s          gray 2 lossy its machine is slow in this way; see grayFaults
 //	4s          pause 2 9s
 //	4s          split 1|2,3  a network partition; clients reach all sides. With reset, connections are refused
-//	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
+//	4s          cut 1 3      nothing gets from node 1 to node 3 or back, until uncut 1 3
+//	4s          mute 1 3     nothing gets from node 1 to node 3, but the way back works
 //	4s          lose 1 3     the link between the two breaks, and is reestablished
 //	4s          clog 1       for 2 s the queues of node 1 to all others are often full
 //	4s          call buy     eight clients make this call to the shop
 //	4s          sleep 50s    they close their sockets, and resume after this time
 //	4s          mend         the network heals, and the stores work
 //	moved+10ms  kill 2       this long after the next table
+//
+// faults_test.go has further faults.
 func TestSimScripts(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {

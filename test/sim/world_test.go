@@ -62,8 +62,9 @@ type world struct {
 	disks       []*disk // indexed by slot
 	resets      bool    // a cut link resets connections instead of dropping packets
 	began       time.Time
-	slots       []*node // the latest incarnation of each node
-	cuts        map[[2]int]bool
+	slots       []*node         // the latest incarnation of each node
+	cuts        map[[2]int]bool // by the slots of two nodes: no packet passes, in either direction
+	mutes       map[[2]int]bool // no packet gets from the first node to the second
 	links       []*link
 	actors      []func()      // additional clients; each acts once per step
 	minDelay    time.Duration // added to the delay of each link
@@ -99,6 +100,21 @@ type world struct {
 	durableDisks       int     // how many disks must have a durable change
 	conns              []*conn // the sockets that may be open
 
+	operator  *operator     // nil: nobody repairs what gamed cannot
+	aimer     *aimer        // nil: no faults are being aimed
+	aims      bool          // makeFaults leaves the faults to an aimer
+	faults    faultCounts   // how often each kind was asked for, and how often it happened
+	exposure  exposure      // to the loss of a disk
+	callOdds  int           // a client makes a call in one of so many steps
+	readTime  time.Duration // the longest read from a healthy store
+	zones     int           // 0: the nodes have no --zone
+	clockSkew time.Duration // the most by which a node's cluster time is wrong
+
+	backup         *storetest.Memory          // what the cluster was restored from; may be nil
+	goBack         func()                     // rolls the database back; nil: it never goes back
+	databaseLostAt time.Duration              // when it last did
+	proposed       map[shard.ClusterID]uint64 // the highest index of a Raft entry that was sent; only if the database goes back
+
 	scheduler *scheduler
 	digest    *xxhash.Digest // hash of every message and frame so far, with its time
 	trace     []string
@@ -116,12 +132,17 @@ type disk struct {
 	isSpoiled bool
 	lostAt    time.Duration // when it was last wiped or corrupted
 	restore   func()        // rolls the files back to the last start of their node
+
+	isImported bool          // a backup was restored into it
+	offUntil   time.Duration // until then its machine cannot be started
 }
 
 func (w *world) newDisk() *disk {
 	d := &disk{files: storetest.NewFiles()}
 	d.files.Delay = time.Duration(w.noise.Int64N(int64(4 * step)))
 	d.files.OnGap = func(gap string) { w.fail("a healthy disk gets an unreadable entity: %s", gap) }
+	d.files.OnMark = func(key string) { w.checkMark(d, key) }
+	w.watchStore(d.files)
 	return d
 }
 
@@ -144,6 +165,9 @@ type node struct {
 	afterInput  []func()      // to run when the clients have acted
 	jobs        []frame       // pending log writes and database queries, in order
 	leaves      time.Duration // when it exits after leaving the cluster; 0 if it has not left
+	shutdown    shutdown
+
+	hasLonePartition bool // its last table has a partition without a copy
 
 	dead, dark, draining bool          // dark: it died without closing its sockets
 	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
@@ -201,6 +225,7 @@ func (w *world) fail(format string, args ...any) {
 func (w *world) logFollowedState() {
 	for _, n := range w.slots {
 		if *follow != "" && n != nil {
+			w.logf("%s, dead %v: %+v", n.id.Name, n.dead, n.machine.Status())
 			sched.Go(func() { // the caller may hold the partition's lock
 				sections, _ := n.core.Partitions.Peek(*follow)
 				w.logf("%s has %.100q", n.id.Name, sections)
@@ -233,6 +258,16 @@ func (w *world) start(slot int) {
 	cfg := w.cfg
 	cfg.Self = n.id
 	cfg.Log, cfg.Random, cfg.Started = w.disks[slot].log, w.noise.Uint64, int64(w.now())
+	cfg.Zone = w.zoneOf(slot)
+	if w.disks[slot].isImported {
+		cfg.Imported = 1
+	}
+
+	clusterClock := clock.New()
+	if w.clockSkew > 0 {
+		cfg.Started += int64(w.randomSkew(time.Hour))
+		clusterClock.Follow(time.Now().Add(w.randomSkew(w.clockSkew)), 0, time.Now(), true)
+	}
 
 	placed := map[string]*placement.Assignment{}
 	cfg.Place = func(nodes []placement.Node, copies int) *placement.Assignment { // as on a real node, the first call returns nil
@@ -260,7 +295,7 @@ func (w *world) start(slot int) {
 	}
 
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
-	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
+	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clusterClock, Store: stores[cfg.Store], StoreKind: cfg.Store,
 		SessionTTL: w.sessionTTL, Heartbeat: time.Minute, Memory: n.memory, Name: cfg.Name, PlaysCutOff: cfg.ServesWhenCutOff,
 		SkipsAudit: func() bool { return !w.hasAudit },
 		AfterInput: func(done func()) { n.afterInput = append(n.afterInput, done) },
@@ -277,7 +312,20 @@ func (w *world) start(slot int) {
 	}
 
 	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
+	n.shutdown.ctx = ctx
 	w.slots[slot] = n
+	w.aimer.notice("start", n, nil)
+}
+
+func (w *world) zoneOf(slot int) string {
+	if w.zones == 0 {
+		return ""
+	}
+	return fmt.Sprint("z", slot%w.zones+1)
+}
+
+func (w *world) randomSkew(limit time.Duration) time.Duration {
+	return time.Duration(w.noise.Int64N(int64(2*limit))) - limit
 }
 
 func (w *world) handleDeadLetter(l actor.DeadLetter) {
@@ -315,6 +363,9 @@ func (n *node) Backlog(to shard.NodeID) (bytes int, isUp bool) {
 
 func (n *node) Submit(ev consensus.Event) {
 	n.events = append(n.events, ev)
+	if filled, ok := ev.(consensus.Filled); ok && !filled.Partitions.Empty() {
+		n.w.aimer.notice("catch-up done", n, nil)
+	}
 }
 
 func (n *node) Link(to shard.NodeID) uint64 {
@@ -349,6 +400,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	n.w.record(n.id.Name, to.Name, encoded)
 	n.w.messages[e.Kind]++
 	n.checkRollCall(to, e)
+	n.w.aimer.noticeEnvelope(e, n, lane.node)
 	f := dataFrame{at: link.arrivalTime() + n.gray().lag + lane.node.gray().lag, encoded: encoded, isFree: isOverhead(e)}
 	lane.data = append(lane.data, f)
 	if !f.isFree {
@@ -399,11 +451,18 @@ func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
 	return true
 }
 
+// maxControlMessages is far more than a link carries before it times out, unless messages only cause further messages.
+const maxControlMessages = 5000
+
 // carry runs do on another node after the link's delay, unless the link breaks first.
 func (n *node) carry(to shard.NodeID, do func(o *node)) error {
 	e := n.ends[to]
 	if e == nil {
 		return mesh.ErrNoLink
+	}
+	if len(e.other.queue) > maxControlMessages {
+		n.w.fail("storm: %s has over %d control messages on their way to %s", n.id.Name, maxControlMessages, to.Name)
+		return mesh.ErrBusy
 	}
 	e.other.queue = append(e.other.queue, frame{at: e.arrivalTime(), do: func() { do(e.other.node) }})
 	return nil
@@ -463,11 +522,15 @@ func (n *node) step(ev consensus.Event) {
 			n.w.tables++
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
 			n.isCutOff = a.Table.IsCutOff
+			n.hasLonePartition = slices.ContainsFunc(a.Table.Assignments[:], func(a shard.Assignment) bool { return a.Count(shard.Copy) == 0 })
 			n.w.watchForks()
+			n.w.aimer.noticeTable(n, a.Table)
 			n.core.Install(a.Table)
 			n.later(func() { n.step(consensus.Installed{}) })
 		case consensus.Send:
 			n.checkRaftMessage(a.Message)
+			n.w.recordProposal(a.Message)
+			n.w.aimer.noticeRaft(n, a)
 			n.tell(a.To, consensus.MessageReceived{From: n.id, Message: a.Message})
 		case consensus.Lease:
 			n.lease = a.Until
@@ -479,12 +542,12 @@ func (n *node) step(ev consensus.Event) {
 			n.later(func() { n.step(a.Execute(context.Background(), n.w.database)) })
 		case consensus.Notice:
 			n.w.logf("%s: %s", n.id.Name, a.Text)
-			if a.Kind == consensus.FromStore || a.Kind == consensus.Recovered || a.Kind == consensus.Founded && n.w.tables > 0 {
-				n.w.forks.add(n.w.forks.safeUntil, n.w.now())
-			}
+			n.w.recordFork(a.Kind)
+			n.w.aimer.notice(string(a.Kind), n, nil)
 		case consensus.Stop:
 			n.w.logf("%s exits: %v", n.id.Name, a.Err)
-			if n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
+			mayHaveLostClaim := !n.w.cfg.HasDir && n.w.database != nil
+			if !mayHaveLostClaim && !n.w.operator.handleExit(n, a.Err) {
 				n.w.fail("%s exited unexpectedly: %v", n.id.Name, a.Err)
 			}
 			n.leaves = n.w.now()
@@ -501,6 +564,7 @@ func (n *node) later(job func()) {
 // save writes the log. A crash may come between the write and its confirmation.
 func (n *node) save(log []byte) {
 	n.isSavingLog = true
+	n.w.aimer.notice("saving the log", n, nil)
 	n.later(func() {
 		n.isSavingLog = false
 		d := n.w.disks[n.slot]
@@ -531,11 +595,15 @@ func describe(t *shard.Table) string {
 }
 
 // passes reports whether packets get from a to b and back, over via if that is not nil.
-func (w *world) passes(a, b, via *node) bool {
+func (w *world) passes(a, b, via *node) bool { return w.flows(a, b, via) && w.flows(b, a, via) }
+
+// flows reports whether packets get from a to b, over via if that is not nil.
+func (w *world) flows(a, b, via *node) bool {
 	if via != nil {
-		return via != a && via != b && via.runs() && w.passes(a, via, nil) && w.passes(via, b, nil)
+		return via != a && via != b && via.runs() && w.flows(a, via, nil) && w.flows(via, b, nil)
 	}
-	return !w.cuts[[2]int{a.slot, b.slot}] && !w.cuts[[2]int{b.slot, a.slot}]
+	there, back := [2]int{a.slot, b.slot}, [2]int{b.slot, a.slot}
+	return !w.cuts[there] && !w.cuts[back] && !w.mutes[there]
 }
 
 // dial links two nodes that have no link, if there is a route.
@@ -554,6 +622,7 @@ func (w *world) dial(a, b *node) {
 	l := &link{number: w.numbers, via: ways[way]}
 	nodes := [2]*node{a, b}
 	w.links = append(w.links, l)
+	w.aimer.notice("link up", a, b)
 
 	for i, n := range nodes {
 		l.ends[i] = end{link: l, node: n, other: &l.ends[1-i], heard: w.now(), delay: time.Duration(w.noise.Int64N(int64(w.slow)))}
@@ -577,6 +646,7 @@ func (e *end) close(ev consensus.LinkDown) {
 	e.closed = true
 	ev.ID = e.other.node.id
 	delete(n.ends, ev.ID)
+	n.w.aimer.notice("link down", n, e.other.node)
 	n.step(ev)
 	n.step(consensus.GossipUpdate{ID: ev.ID})
 }
@@ -593,7 +663,7 @@ func (e *end) receive() {
 	}
 
 	defer w.scheduler.enter(n)()
-	passes := w.passes(n, o, e.link.via) && !o.dark
+	passes := w.flows(o, n, e.link.via) && !o.dark
 	due := 0
 	for passes && due < len(e.queue) && e.queue[due].at < w.now() {
 		due++
@@ -650,9 +720,8 @@ func (n *node) act() {
 	switch {
 	case n.leaves != 0 && w.now() > n.leaves:
 		n.kill(false)
-	case n.leaves == 0 && n.draining && n.machine.Status().IsDrainComplete && w.sparable(n):
-		n.leaves = w.now() + 100*time.Millisecond
-		n.step(consensus.Leave{})
+	case n.leaves == 0 && n.draining:
+		n.continueShutdown()
 	}
 }
 
