@@ -94,6 +94,10 @@ race-build:
 mutants: ## plant each bug of test/mutants, and fail unless the tests catch it; ONLY=regexp selects
 	go run ./test/mutants '$(value ONLY)'
 
+.PHONY: hunt
+hunt: ## MINUTES (10) of the simulator's fresh seeds on all cores; ends with a line to replay each failure; ONLY=regexp selects
+	go run ./test/hunt -minutes $(MINUTES) -only '$(value ONLY)'
+
 soak: ## MINUTES (10) of random faults under load; looks for leaks; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \
 		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/($(CASES))'

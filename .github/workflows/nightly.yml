@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [full, mutants, soak]
+        step: [full, mutants, soak, hunt]
     uses: ./.github/workflows/run.yml
     with:
       step: ${{ matrix.step }}
