@@ -63,7 +63,8 @@ func (r *repair) handleReply(other otherReplica, found *fetched) {
 	p := r.partition
 	damaged := r.damage.Version
 	isSame := found.Version == damaged && !damaged.IsZero()
-	isLater := damaged.Before(found.Version) && (other.IsHolder() || other.wasLastHolder && !damaged.IsZero())
+	isComparable := other.IsHolder() || other.wasLastHolder && !damaged.IsZero()
+	isLater := isComparable && damaged.Before(found.Version)
 	// A copy has caught up with the owner's files. If it has a lower version, or none, it is its disk that is wrong.
 	isOwner := p.owner != nil && !p.owner.isCutOff
 	mayBeLower := isOwner && !other.IsHolder() && p.hasAllUpTo(other, damaged)

@@ -21,7 +21,7 @@ var (
 )
 
 // testFlags are the only flags that tests may define.
-var testFlags = []string{"update", "follow"}
+var testFlags = []string{"hunt", "update", "follow"}
 
 // judgeTiers finds in a file of tests what the ci tier would find later: a promised test that skips. It also finds new switches.
 func judgeTiers(file, source string, promised []string) (findings []string) {

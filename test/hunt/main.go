@@ -33,8 +33,11 @@ type profile struct {
 	tags string // the build tags
 }
 
-// few is the build tag for 17 partitions instead of 1,021, which halves the cost of a seed.
-const few = "fewpartitions"
+// The build tags. With 17 partitions instead of 1,021 a seed costs half as much.
+const (
+	all = "integration"
+	few = "integration,fewpartitions"
+)
 
 // profiles get equal shares of the time, so one that is listed twice gets more.
 var profiles = []profile{
@@ -54,8 +57,9 @@ var profiles = []profile{
 	{test: "TestSimOneBadDisk", tags: few},
 	{test: "TestSimAlarms_FireOnceThroughFaults", tags: few},
 	{test: "TestSimGray_RandomFaults", tags: few},
-	{test: "TestSimAimed_Life"},
-	{test: "TestSim"},
+	{test: "TestSimAimed_Life", tags: all},
+	{test: "TestSimViews", tags: few},
+	{test: "TestSim", tags: all},
 }
 
 const (
@@ -119,14 +123,14 @@ func run(ctx context.Context, opt options) error {
 }
 
 func (p profile) String() string {
-	return p.test + map[bool]string{true: ", 1,021 partitions"}[p.tags == ""]
+	return p.test + map[bool]string{true: ", 1,021 partitions"}[p.tags == all]
 }
 
 func (p profile) binary(dir string) string { return filepath.Join(dir, "sim-"+p.tags+".test") }
 
 // replay returns the command that runs one seed, and prints its trace.
 func (p profile) replay(seed uint64) string {
-	return fmt.Sprintf("GAMED_TIER=full GAMED_SEED=%d go test -tags '%s' ./test/sim -v -run '%s$' -follow player/p0", seed, p.tags, p.test)
+	return fmt.Sprintf("GAMED_TIER=full GAMED_SEED=%d go test -tags %s ./test/sim -v -run '%s$' -follow player/p0", seed, p.tags, p.test)
 }
 
 func build(ctx context.Context, dir string, chosen []profile) error {

@@ -1,0 +1,102 @@
+//go:build integration
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/testkit/tier"
+)
+
+// aimedSeeds runs a profile in the hunt, and a few of its seeds in the full tier.
+func aimedSeeds(t *testing.T, profile func(w *world)) {
+	tier.Require(t, tier.Full)
+	seeds(t, 1, 20, profile)
+}
+
+// TestSimAimed has all faults that need no operator, in any cluster.
+func TestSimAimed(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		nodes := pick(r, 2, 3, 3, 3, 4, 5)
+		w.messageCost = pick(r, 0, 0, 100*time.Microsecond)
+		w.buildAimed(layout{nodes: nodes, copies: min(pick(r, 0, 0, 1, 2), nodes-1), kind: pick(r, append(kinds, "files")...),
+			isAvailable: r.IntN(4) == 0, members: pick(r, 2, 4, 8), visitors: pick(r, 2, 6)})
+		if r.IntN(3) == 0 {
+			w.addSilentSockets()
+			w.addListeningMembers()
+		}
+
+		all := slices.Concat(processFaults, networkFaults, storeFaults, []string{"add", "gray A lossy", "sleep TIME"})
+		w.makeFaults(append(subset(r, all...), pick(r, "kill A", "kill A dark")), 10)
+	})
+}
+
+// TestSimAimed_Disks has the default cluster with files. Its disks stall, so that durable changes wait through other faults.
+func TestSimAimed_Disks(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.buildAimed(layout{beginning: pick(r, founded, founded, grown, restored), nodes: pick(r, 3, 3, 3, 4), kind: "files",
+			members: pick(r, 2, 4), visitors: 4})
+
+		others := subset(r, slices.Concat(processFaults, networkFaults, storeFaults)...)
+		w.makeFaults(append(others, pick(r, "wipe A", "burn A"), "kill A", "kill A", "move A", "slow-disk A 2s", "slow-disk A 6s"), 10)
+	})
+}
+
+// TestSimAimed_BadDisk corrupts one disk again and again, while its node runs or is down.
+func TestSimAimed_BadDisk(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.buildAimed(layout{nodes: pick(r, 3, 3, 4), kind: "files", members: 2, visitors: 6})
+
+		bad := 1 + r.IntN(len(w.slots))
+		damage := []string{fmt.Sprint("rot ", bad), pick(r, fmt.Sprint("rot ", bad), fmt.Sprint("spoil ", bad, " ", pick(r, spoilings...)))}
+		others := subset(r, slices.Concat(processFaults, networkFaults, storeFaults)...)
+		w.makeFaults(slices.Concat(damage, others, []string{"cut-power", "kill A", "slow-disk A TIME"}), 10)
+	})
+}
+
+// TestSimAimed_Members has elections, joins and recoveries. It needs few players.
+func TestSimAimed_Members(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.zones = pick(r, 0, 0, 3)
+		w.buildAimed(layout{beginning: pick(r, founded, founded, grown), nodes: pick(r, 2, 3, 3, 4, 5), kind: pick(r, kinds...),
+			isAvailable: r.IntN(4) == 0, members: 2})
+
+		others := subset(r, slices.Concat(processFaults, networkFaults, []string{"add", "kill-zone A", "wipe A", "gray A distant"})...)
+		w.makeFaults(append(others, "kill A", "kill A", "drain A"), 10)
+	})
+}
+
+// TestSimAimed_Database has a database that is slow, has locked rows, and may go back.
+func TestSimAimed_Database(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		goesBack := r.IntN(2) == 0
+		menu := append(subset(r, slices.Concat(processFaults, networkFaults, storeFaults)...), "lock-rows A", "kill A", "move A")
+		if goesBack {
+			w.idleTimeout = time.Hour
+		}
+
+		w.buildAimed(layout{nodes: pick(r, 2, 3, 3, 4), kind: pick(r, "database", "database+dirs"), members: 4, visitors: 4})
+		if goesBack {
+			w.allowRollbacks()
+			menu = append(menu, "go-back", "go-back")
+		}
+		w.makeFaults(menu, 8)
+	})
+}
+
+// TestSimAimed_Swarm is TestSimSwarm with aimed faults and slow reads.
+func TestSimAimed_Swarm(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		w.aims = true
+		w.readTime = pick(w.versions, 0, step, 4*step)
+		w.playSwarm()
+	})
+}
