@@ -71,7 +71,7 @@ func TestCatchUp_WaitsForASlowDisk(t *testing.T) {
 var deaf = envelope.NodeID{Name: "deaf", Boot: 3}
 
 // connectForCatchUp runs a node on each store. step lets firstOwner send snapshots once, and delivers all messages.
-func connectForCatchUp(t *testing.T, stores map[envelope.NodeID]*storetest.Memory, table *shard.Table) (
+func connectForCatchUp[S store.Store](t *testing.T, stores map[envelope.NodeID]S, table *shard.Table) (
 	nodes map[envelope.NodeID]*Partitions, step func(),
 ) {
 	nodes = map[envelope.NodeID]*Partitions{}

@@ -48,6 +48,15 @@ var mutants = []mutant{
 		tests:   "TestSimViews$",
 	},
 	{
+		name:    "catch-up-keeps-a-stale-read",
+		promise: "loses nothing that was acknowledged",
+		file:    "internal/replica/prefetch.go",
+		old:     "_, isUnchanged := pf.states[u.key]",
+		new:     "isUnchanged := p.records[u.key] == nil",
+		folder:  "internal/replica",
+		tests:   "TestCatchUp_SendsNoOutdatedPrefetch",
+	},
+	{
 		name:    "unavailable-counts-as-unsent",
 		promise: "A command is executed exactly once",
 		file:    "sdk/js/gamed.js",
