@@ -16,7 +16,7 @@ const (
 )
 
 // chunkBytes limits a chunk, and a batch of them. A client's frame may have 64 KiB.
-var chunkBytes = knob.New("branch: bytes in a chunk", 48<<10, 64)
+var chunkBytes = knob.New("branch: bytes in a chunk", 48<<10, 256)
 
 // chunkLog is a log of messages, split into chunks. A reader's position is the id of the last chunk that it has received. Ids are random.
 // With sequence numbers, a writer rolled back by a power cut would reuse ids for different messages, undetected.
