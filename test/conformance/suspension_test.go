@@ -61,7 +61,7 @@ func TestSuspension_OnlyBusyAndRateLimitedMakeCallUnsent(t *testing.T) {
 	}
 }
 
-// embeddedJSDriver returns the path of a driver for the gamed.js that the compiler has embedded, because make mutants changes only that one.
+// embeddedJSDriver returns a driver for the gamed.js that the compiler has embedded, because make mutants changes only that one.
 func embeddedJSDriver(t *testing.T) string {
 	dir := t.TempDir()
 	testkit.Must(t, os.CopyFS(dir, os.DirFS("../../sdk/js")))

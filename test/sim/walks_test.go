@@ -8,7 +8,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// The invariants of this file hold in every scenario. They find work that repeats itself, which no client notices until a node is overloaded.
+// The invariants of this file hold in every scenario. They find endless work, which no client notices until a node is overloaded.
 
 // instant counts the messages and tasks that all nodes have handled without any time passing.
 type instant struct {
