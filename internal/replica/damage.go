@@ -29,17 +29,17 @@ type repair struct {
 	isWanted  func() bool // it must turn false when the entity comes into memory by another way: that state is newer
 	done      func(store.Record, error)
 
-	unasked    []otherReplica
-	isComplete bool          // all replicas so far have replied
-	lower      *store.Record // the highest lower version that may be served; nil: there is none. It has no sections if the entity is new
-	outdated   store.Record  // the highest version that may not be served; zero: there is none
+	unasked   []otherReplica
+	isAnyDown bool          // a replica's node is not up
+	isAnyLate bool          // a node that is up has not replied. It may have the damaged version, so the next repair asks it again
+	lower     *store.Record // the highest lower version that may be served; nil: there is none. It has no sections if the entity is new
+	outdated  store.Record  // the highest version that may not be served; zero: there is none
 }
 
 // repairEntity repairs an entity, and writes it to this node's store. done is called once, under the partition's lock. If the repair fails,
 // done gets the argument damage as its error, or an unrepairableError.
 func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
-	r := &repair{partition: p, damage: damage, isWanted: isWanted, done: done, unasked: p.otherReplicas(), isComplete: true,
-		outdated: damage.Outdated}
+	r := &repair{partition: p, damage: damage, isWanted: isWanted, done: done, unasked: p.otherReplicas(), outdated: damage.Outdated}
 	r.askNext()
 }
 
@@ -52,7 +52,7 @@ func (r *repair) askNext() {
 	other := r.unasked[0]
 	r.unasked = r.unasked[1:]
 	if other.node.IsZero() {
-		r.isComplete = false
+		r.isAnyDown = true
 		r.askNext()
 		return
 	}
@@ -67,14 +67,15 @@ func (r *repair) handleReply(other otherReplica, found *fetched) {
 	isLater := isComparable && damaged.Before(found.Version)
 	// A copy has caught up with the owner's files. If it has a lower version, or none, it is its disk that is wrong.
 	isOwner := p.owner != nil && !p.owner.isCutOff
-	mayBeLower := isOwner && !other.IsHolder() && p.hasAllUpTo(other, damaged)
+	mayBeUnacknowledged := isOwner && !p.isKnownAsAcknowledged(damaged)
+	mayBeLower := mayBeUnacknowledged && !other.IsHolder() && p.hasAllUpTo(other, damaged)
 
 	switch {
 	case !r.isWanted():
 		r.done(store.Record{}, r.damage)
 		return
 	case found.result == fetchFailed:
-		r.isComplete = false
+		r.isAnyLate = true
 	case found.result == fetchDamaged:
 	case found.result == fetchComplete && (isSame || isLater):
 		r.take(&found.Record)
@@ -91,12 +92,12 @@ func (r *repair) handleReply(other otherReplica, found *fetched) {
 
 func (r *repair) finish() {
 	switch {
-	case r.lower != nil:
-		r.take(r.lower)
-	case r.isComplete:
-		r.done(store.Record{}, unrepairableError{&store.DamagedError{Key: r.damage.Key, Version: r.damage.Version, Outdated: r.outdated}})
-	default:
+	case r.isAnyLate || r.isAnyDown && r.lower == nil:
 		r.done(store.Record{}, r.damage)
+	case r.lower != nil: // a node that is down must not keep the partition from getting its second disk
+		r.take(r.lower)
+	default:
+		r.done(store.Record{}, unrepairableError{&store.DamagedError{Key: r.damage.Key, Version: r.damage.Version, Outdated: r.outdated}})
 	}
 }
 
@@ -105,13 +106,22 @@ func (r *repair) take(found *store.Record) {
 	r.done(*found, nil)
 }
 
+// isKnownAsAcknowledged reports whether a version in the owner's files was restored, or has been on the disks of all holders.
+func (p *partition) isKnownAsAcknowledged(v store.Version) bool {
+	isStored := v.Term >= p.assignment.StartTerm && !p.stored.Before(v)
+	return !v.IsZero() && (isStored || v.Term <= p.parent.Table().ImportedTerm)
+}
+
 // hasAllUpTo reports whether another replica's disk has every acknowledged change up to a version of this node's files, which is zero if it
 // is unknown. An owner that needs only one disk acknowledges alone after a start from files. Those who were holders until that start
 // still have all that came before it.
 func (p *partition) hasAllUpTo(other otherReplica, v store.Version) bool {
-	start := p.assignment.StartTerm
-	isFromBeforeStart := p.start != nil || !v.IsZero() && v.Term < start
-	return p.assignment.HasMissedNothing(other.Replica) || isFromBeforeStart && other.HeldUntil == start
+	a := &p.assignment
+	if isLeaderOld := a.LoneSince == 0 && !a.CanAcknowledge(); isLeaderOld && p.start != nil { // 0.5.0 knows no better
+		return other.wasLastHolder
+	}
+	isFromBeforeStart := p.start != nil || !v.IsZero() && v.Term < a.StartTerm
+	return a.HasMissedNothing(other.Replica) || isFromBeforeStart && other.HeldUntil == a.StartTerm
 }
 
 // repairInBackground repairs an entity that nobody is waiting for. A node that is not an in-sync replica does nothing: it gets the entity

@@ -51,25 +51,34 @@ func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 // would hide the loss. Example: a zone fails with a node and the database's primary, and the standby lacks that node's last deposit.
 func (sw *StoreWriter) checkBeforeNewTerms(ctx context.Context, batches []*sealedBatch) error {
 	isNeeded := false
-	sw.mu.Lock()
 	for _, b := range batches {
-		if b.after == 0 && !b.reliesOn.IsZero() {
-			isNeeded = true
-			sw.expectBatch(b.partitionID, b.reliesOn)
+		if b.after == 0 && sw.partitions.opt.Store == store.InDatabase {
+			isNeeded = sw.expectStoredBatch(b.partitionID) || isNeeded
 		}
 	}
-	sw.mu.Unlock()
-
 	if !isNeeded {
 		return nil
 	}
-	if err := sw.checkDatabaseForLostWrites(ctx); !errors.Is(err, errWentBack) {
+
+	if err := sw.checkDatabaseForLostWrites(ctx); !errors.Is(err, errWentBack) { // then everything is written again
 		return err
 	}
-	for _, b := range batches {
-		b.reliesOn = store.Version{} // everything will be written again
-	}
 	return nil
+}
+
+// expectStoredBatch records that the database has had a partition's storedBatch. It returns false if there is none.
+func (sw *StoreWriter) expectStoredBatch(partitionID uint16) bool {
+	sw.watching.Lock() // a check that has found a loss first forgets the batch, so the loss counts once
+	defer sw.watching.Unlock()
+
+	p := sw.partitions.lockPartition(partitionID)
+	batch := p.storedBatch
+	p.mu.Unlock()
+
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	sw.expectBatch(partitionID, batch)
+	return !batch.IsZero()
 }
 
 // expectBatch records that the database has had a batch. sw.mu must be locked.

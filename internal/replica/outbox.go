@@ -442,6 +442,12 @@ var (
 // restart of all nodes that is usually enough.
 const loneGrace = 3 * time.Second
 
+// expectsCopySoon reports whether a lone owner should still begin durable changes. A first copy, as after a restore, may take minutes. An
+// entity with a durable change would wait for it, and could not even be read.
+func (p *partition) expectsCopySoon() bool {
+	return p.assignment.IsReplicated() && p.parent.opt.Now().Sub(p.owner.loneSince) <= loneGrace
+}
+
 // CheckStorable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it
 // could not be acknowledged.
 func (policy *Policy) CheckStorable(key string) error {
@@ -455,7 +461,7 @@ func (p *partition) checkDurableChangesPossible() error {
 	case o == nil: // the reply will not be sent anyway
 	case o.isCutOff:
 		return errCutOff
-	case o.isLone() && p.parent.opt.Now().Sub(o.loneSince) > loneGrace:
+	case o.isLone() && !p.expectsCopySoon():
 		return errLoneHolder
 	case p.writes.isFenced:
 		return errFenced

@@ -116,7 +116,6 @@ type sealedBatch struct {
 	changes     []*unsavedChanges // of these records
 	term        uint64            // set when it is taken
 	after       uint64
-	reliesOn    store.Version // the partition's storedBatch when it is taken
 	serial      uint64
 	takenAt     time.Time
 	position    uint64
@@ -423,7 +422,6 @@ func (ps *Partitions) takeBatchToWrite(partitionID uint16) *sealedBatch {
 		b.isTaken = true
 		b.term = p.assignment.Term
 		b.after = p.writes.serial
-		b.reliesOn = p.storedBatch
 		p.writes.mustRewriteTerm = false
 		return b
 	}

@@ -155,9 +155,7 @@ func (a *Assignment) CanAcknowledge() bool {
 // HasMissedNothing reports whether no durable change was acknowledged without one of the partition's replicas. That is so for a holder. It
 // is so for a former holder as long as the partition has not been able to acknowledge anything since.
 func (a *Assignment) HasMissedNothing(r Replica) bool {
-	hasHeldLonger := func(other Replica) bool { return other.HeldUntil > r.HeldUntil }
-	wasLast := r.HeldUntil > 0 && !slices.ContainsFunc(a.Replicas, hasHeldLonger)
-	return r.IsHolder() || wasLast && r.HeldUntil >= a.LoneSince && !a.CanAcknowledge()
+	return r.IsHolder() || a.LoneSince != 0 && r.HeldUntil >= a.LoneSince
 }
 
 // IsReplicated reports whether at least two of the partition's replicas are holders, or have been.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 	"gamed/protocol"
 )
 
@@ -23,6 +25,13 @@ func (c *client) deposit() {
 }
 
 func (c *client) hasReplies() bool { return len(c.open) == 0 }
+
+// readsBalance makes that call, and returns a function that reports whether it has its reply.
+func (c *client) readsBalance() func() bool {
+	c.call("bank:", "balance", nil, 0, nil)
+	read := c.open[len(c.open)-1]
+	return func() bool { return !slices.Contains(c.open, read) }
+}
 
 // holdCopiesBack lets no node catch up, or compare its files, until the returned function is called.
 func (w *world) holdCopiesBack() (release func()) {
@@ -70,6 +79,7 @@ func TestSimRestore_OnlyDurableWorkWaits(t *testing.T) {
 			return !slices.Contains(w.keysInMemory(), envelope.PlayerPrefix+visitor.name)
 		})
 		w.expectNever(5*time.Second, "a deposit is acknowledged on one disk", payer.hasReplies)
+		w.expect(time.Second, "a read beside the deposit that waits", payer.readsBalance())
 		release()
 	})
 }
@@ -177,6 +187,27 @@ func TestSimBadBlock_TakesLastAcknowledgedVersion(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a power cut the owner cannot read Ann's acknowledged account, and a second disk has lost it. The third node replies late.
+func TestSimBadBlock_WaitsForLateReply(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(3, 0, true, "files")
+		w.addClient("ann")
+		w.settle()
+		owner := w.ownerOf(annKey)
+		w.cutPowerWithBadBlock(true)
+		forgetful, late := w.disks[w.nodesExcept(owner)[0].slot], w.disks[w.nodesExcept(owner)[1].slot]
+		forgetful.isSpoiled = true
+		forgetful.files.LoseSilently(func(key string) bool { return key == annKey })
+
+		// Only reads of single entities fail, so the start compares all three disks.
+		until := w.now() + 12*time.Second
+		w.drops = func(e *envelope.Envelope) bool {
+			isAnswer := e.Kind == envelope.Sync && bytes.Contains(e.Payload, late.files.Peek(annKey)[state.PlayerPartPrefix+"bank:"])
+			return isAnswer && w.now() < until
+		}
+	})
 }
 
 // With one copy an owner acknowledges a deposit alone, and then cannot read it. The other disk is known to be older. Ann is rejected on
