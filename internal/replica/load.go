@@ -251,8 +251,8 @@ func (p *partition) addLoadedRecord(found *store.Record) {
 	}
 }
 
-// mayBeUnacknowledged reports whether a version in the owner's files may be one that an earlier process has written, and never acknowledged.
-// That does not matter on a disk that is the only one, and is enough. Restored state counts as acknowledged (rule 8).
+// mayBeUnacknowledged reports whether a version in the owner's files may be one that an earlier process wrote, and never acknowledged.
+// That does not matter if this disk is the only one, and one is enough. Restored state counts as acknowledged (rule 8).
 func (p *partition) mayBeUnacknowledged(v store.Version) bool {
 	isFromBeforeStart := v.Term < p.assignment.StartTerm && v.Term > p.parent.Table().ImportedTerm
 	hasOtherDisks := len(p.assignment.Replicas) > 1 || p.needsTwoDisks()

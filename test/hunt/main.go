@@ -50,6 +50,8 @@ var profiles = []profile{
 	{test: "TestSim", tags: few},
 	{test: "TestSimAimed_Database", tags: few},
 	{test: "TestSimAimed_Swarm", tags: few},
+	{test: "TestSimAimed_Calls", tags: few},
+	{test: "TestSimAimed_Alarms", tags: few},
 	{test: "TestSimShow_CheatersAndFaults", tags: few},
 	{test: "TestSimConnections", tags: few},
 	{test: "TestSimAimed", tags: few},

@@ -60,10 +60,14 @@ func (w *world) addSleepers() (phones []*phone) {
 
 // startSleepers sets timers that are due within a few seconds from dueAt, and waits until all entities are evicted.
 func (w *world) startSleepers(kind string) (dueAt time.Duration) {
+	return w.startSleepersWith(w.rnd.IntN(2), kind)
+}
+
+func (w *world) startSleepersWith(copies int, kind string) (dueAt time.Duration) {
 	const seconds = 6 * 3600
 	w.games = sleeperGames(true)
 	w.idleTimeout = time.Second
-	w.buildCluster(3+w.rnd.IntN(2), w.rnd.IntN(2), true, kind)
+	w.buildCluster(3+w.rnd.IntN(2), copies, true, kind)
 	dueAt = w.now() + seconds*time.Second
 	for i, p := range w.addSleepers() {
 		w.callAll("sleep", nap{Seconds: seconds + i/8}, p)

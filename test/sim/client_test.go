@@ -104,6 +104,18 @@ type conn struct {
 	writes        int
 	closed        atomic.Bool
 	goaway        protocol.Code // that has closed it
+	ownOffset     uint64        // of the last push of the player's own stream that the client has read; 0: none
+}
+
+// checkOwnStream checks that a socket gets the pushes of its player's own stream without a gap. A fork may rewind that stream.
+func (k *conn) checkOwnStream(p wire.Push) {
+	if len(p.Topic) > 0 || p.Offset == 0 {
+		return
+	}
+	if k.ownOffset != 0 && p.Offset != k.ownOffset+1 && !k.w.hasForkSince(k.opened-staleTime) {
+		k.w.fail("%s received offset %d of its own stream after %d, want consecutive offsets", k.player, p.Offset, k.ownOffset)
+	}
+	k.ownOffset = p.Offset
 }
 
 func (w *world) newConn(player string, n *node) *conn {
@@ -316,6 +328,8 @@ func (c *client) read() {
 			} else {
 				c.isCutOff = true
 			}
+		} else if ok {
+			k.checkOwnStream(p)
 		}
 		b = b[n:]
 	}

@@ -71,8 +71,10 @@ func (f fault) apply() (hasHappened bool) {
 		return f.applyToData()
 	case "store-down", "slow-disk", "slow-reads", "lock-rows", "gray", "leak", "cure":
 		return f.applyToMachine()
-	case "split", "reset", "cut", "uncut", "mute", "unmute", "lose", "clog", "heal":
+	case "split", "reset", "cut", "uncut", "mute", "unmute", "lose", "clog", "lag", "heal":
 		return f.applyToNetwork()
+	case "panic":
+		return f.node(1).crashEntity()
 	case "decommission":
 		return f.w.operator.decommission(f.node(1))
 	case "copies":
@@ -169,6 +171,24 @@ func (w *world) startDeadNodes() {
 
 func (w *world) stayingNodes() []*node {
 	return slices.DeleteFunc(slices.Clone(w.slots), func(n *node) bool { return n.dead || n.draining })
+}
+
+// plantedPanic is the cause of the fault "panic".
+const plantedPanic = "a bug in the runtime"
+
+// crashEntity lets one of the node's entities panic between two messages. Its worker restarts it.
+func (n *node) crashEntity() bool {
+	keys := slices.DeleteFunc(n.keysInMemory(), func(key string) bool { return !n.core.Router.Owns(shard.PartitionOf(key)) })
+	if !n.runs() || len(keys) == 0 {
+		return false
+	}
+
+	err := n.core.Workers.WithEntity(pick(n.w.noise, keys...), func(_ *shard.Worker, e shard.Entity) {
+		if e != nil {
+			panic(plantedPanic)
+		}
+	})
+	return err == nil
 }
 
 // cordon drains a node that keeps running, or ends that.
@@ -298,6 +318,8 @@ func (f fault) applyToNetwork() (hasHappened bool) {
 		for _, e := range f.node(1).ends {
 			e.full = w.now() + clogTime
 		}
+	case "lag":
+		w.minDelay = pick(w.noise, 0, 50*time.Millisecond, 150*time.Millisecond)
 	case "heal":
 		w.heal()
 	}
@@ -313,6 +335,9 @@ func (w *world) heal() {
 // mend ends all faults of the network and the machines. It starts no node.
 func (w *world) mend() {
 	w.heal()
+	if w.aims {
+		w.minDelay = 0
+	}
 	for _, n := range w.slots {
 		n.cordon(false)
 		w.cure(w.disks[n.slot])

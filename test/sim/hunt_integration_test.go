@@ -30,7 +30,7 @@ func TestSimAimed(t *testing.T) {
 			w.addListeningMembers()
 		}
 
-		all := slices.Concat(processFaults, networkFaults, storeFaults, []string{"add", "gray A lossy", "sleep TIME"})
+		all := slices.Concat(processFaults, networkFaults, storeFaults, []string{"add", "gray A lossy", "sleep TIME", "panic A", "lag"})
 		w.makeFaults(append(subset(r, all...), pick(r, "kill A", "kill A dark")), 10)
 	})
 }
@@ -89,6 +89,34 @@ func TestSimAimed_Database(t *testing.T) {
 			menu = append(menu, "go-back", "go-back")
 		}
 		w.makeFaults(menu, 8)
+	})
+}
+
+// TestSimAimed_Calls rejects and delays the calls between entities, and restarts entities while the store is behind.
+func TestSimAimed_Calls(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.buildAimed(layout{nodes: 3, kind: pick(r, kinds...), members: 8})
+		w.callOdds = 12
+		w.makeFaults(append(subset(r, "lose A B", "move A", "slow-disk A TIME", "store-down A"), "lag", "clog A", "panic A"), 8)
+	})
+}
+
+// TestSimAimed_Alarms damages one disk while entities that wait for a timer are evicted.
+func TestSimAimed_Alarms(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.readTime = pick(r, 0, step, 4*step)
+		dueAt := w.startSleepersWith(0, "files")
+		w.aims = true
+		w.addOperator()
+
+		bad := fmt.Sprint("rot ", 1+r.IntN(len(w.slots)))
+		w.makeFaults(append(subset(r, slices.Concat(processFaults, storeFaults)...), bad, "cut-power"), 3)
+		w.endFaults()
+		w.awaitIdle(0)
+		w.skip(dueAt - w.now())
+		w.checkSleepersWokeAlone()
 	})
 }
 

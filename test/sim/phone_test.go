@@ -203,7 +203,10 @@ func (p *phone) receive() {
 			k.welcomed = true
 			p.handleWelcome(k.welcome)
 		}
-		eachFrame(frames, p.handleReply, p.handlePush)
+		eachFrame(frames, p.handleReply, func(push wire.Push) {
+			k.checkOwnStream(push)
+			p.handlePush(push)
+		})
 	}})
 }
 

@@ -329,6 +329,10 @@ func (w *world) randomSkew(limit time.Duration) time.Duration {
 }
 
 func (w *world) handleDeadLetter(l actor.DeadLetter) {
+	if l.Cause == plantedPanic {
+		return
+	}
+
 	w.deadLetters++
 	if !w.expectsDeadLetters {
 		w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack)
@@ -522,7 +526,7 @@ func (n *node) step(ev consensus.Event) {
 			n.w.tables++
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
 			n.isCutOff = a.Table.IsCutOff
-			n.hasLonePartition = slices.ContainsFunc(a.Table.Assignments[:], func(a shard.Assignment) bool { return a.Count(shard.Copy) == 0 })
+			n.hasLonePartition = slices.ContainsFunc(a.Table.Assignments[:], hasNoCopy)
 			n.w.watchForks()
 			n.w.aimer.noticeTable(n, a.Table)
 			n.core.Install(a.Table)
@@ -577,6 +581,8 @@ func (n *node) save(log []byte) {
 	})
 	n.jobs[len(n.jobs)-1].at += n.gray().syncTime
 }
+
+func hasNoCopy(a shard.Assignment) bool { return a.Count(shard.Copy) == 0 }
 
 func describe(t *shard.Table) string {
 	var members []string

@@ -112,8 +112,8 @@ func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 // tooFewNodes is also a reason why a node is degraded.
 const tooFewNodes = "the cluster has too few nodes for --copies"
 
-// diagnoseTooFewDisks reports a cluster that has lost nodes for good, and so cannot afford to restart one. The loss of a node does not lower
-// the number of copies.
+// diagnoseTooFewDisks reports a cluster that has lost nodes for good, and so cannot afford to restart one. The loss of a node does not
+// lower the number of copies.
 func diagnoseTooFewDisks(t *shard.Table) []admin.Finding {
 	staying := t.CountStaying()
 	needsTwoDisks := slices.ContainsFunc(t.Assignments[:], func(a shard.Assignment) bool { return a.RequiredDisks() >= 2 })
