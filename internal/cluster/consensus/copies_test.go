@@ -151,3 +151,31 @@ func TestJoin_KeepsVoteThroughBrokenLinks(t *testing.T) {
 		t.Errorf("votes in one term = %v and %v, want only the first", first, second)
 	}
 }
+
+// The last table of a cluster makes a dead node its only voter. Two survivors get it at the same moment, and only one may recover.
+func TestRecovery_WaitsForFreshReports(t *testing.T) {
+	w := newWorld(t, Config{})
+	nodes := w.form("", "", "", "", "")
+	w.within(10*time.Second, "the table to settle", w.isSettled)
+	w.kill(nodes[2:]...)
+	for _, name := range []string{"n3", "n4", "n5"} {
+		blank := w.start(name, "", nil)
+		w.step(nodes[1], ReportReceived{From: blank.cfg.Self, Report: blank.Report(), HeartbeatSentAt: w.now})
+	}
+	for ; len(w.queue) > 0; w.queue = w.queue[1:] {
+		w.queue[0]()
+	}
+
+	second, old := nodes[1], nodes[1].table.Cluster
+	stale := nodes[0].Report()
+	stale.Table--
+	stale.HasMajority = false
+	second.installedAt = w.now
+	for after := time.Duration(0); after < time.Second; after += fastTickInterval {
+		second.Step(w.now+after, ReportReceived{From: nodes[0].cfg.Self, Report: stale})
+		second.Step(w.now+after, Tick{})
+	}
+	if second.table.Cluster != old {
+		t.Error("a node has recovered the cluster, although its reports are older than its table")
+	}
+}

@@ -322,7 +322,7 @@ func (m *Machine) shouldRecoverCluster() bool {
 	if m.join.recoverUntil > m.now {
 		return true
 	}
-	if m.cfg.HasDir || m.peerWithNewestTable() != nil || m.now-m.join.peersChangedAt < foundingQuietTime {
+	if m.cfg.HasDir || !m.isSureOfNewestTable() || m.now-m.join.peersChangedAt < foundingQuietTime {
 		return false
 	}
 
@@ -332,6 +332,13 @@ func (m *Machine) shouldRecoverCluster() bool {
 		}
 		return member.Node.Name != m.cfg.Self.Name && !slices.ContainsFunc(m.linkedPeers(), isAccounted)
 	})
+}
+
+// isSureOfNewestTable reports whether this node has the newest table, and all linked nodes know which table it has. Two nodes that get the
+// same table at the same moment each have an older report of the other. Both would recover the cluster, and split it.
+func (m *Machine) isSureOfNewestTable() bool {
+	isUninformed := func(p *peer) bool { return p.reportedAfter <= m.installedAt }
+	return m.peerWithNewestTable() == nil && !slices.ContainsFunc(m.linkedPeers(), isUninformed)
 }
 
 // isPeerInOtherCluster reports whether a node is in another cluster than this one, and will stay there.
