@@ -318,3 +318,21 @@ func TestSimRecovery_TakesRolledBackClaim(t *testing.T) {
 		}
 	})
 }
+
+// A node joins a recovered cluster. Before it reads the claim again, the database goes back to before the recovery, and the leader dies.
+func TestSimRecovery_NewcomerKnowsItsClaim(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		w.idleTimeout = time.Hour
+		w.buildCluster(2, 0, true, "database")
+		w.goBack = w.database.Backup()
+		newcomer := w.leader()
+		newcomer.kill(false)
+		w.start(newcomer.slot)
+		newcomer = w.slots[newcomer.slot]
+		w.expect(10*time.Second, "the newcomer's first table", newcomer.isOpen)
+
+		w.do("go-back")
+		w.leader().kill(false)
+		w.expectNever(6*time.Second, "the newcomer has exited", func() bool { return newcomer.dead })
+	})
+}

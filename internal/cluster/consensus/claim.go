@@ -212,6 +212,7 @@ func (m *Machine) verifyClaimHolderOrStop(cluster shard.ClusterID) (isHolder boo
 	switch {
 	case c.last.Cluster == uint64(cluster):
 		c.mismatchSince = 0
+		c.highestCounter = max(c.highestCounter, c.last.Counter) // also while the node joins: the database may go back right afterwards
 		return true
 	case c.mismatchSince == 0:
 		c.mismatchSince = m.now + 1 // plus one, because 0 means never
@@ -252,8 +253,8 @@ func (ev ClaimResult) apply(m *Machine) {
 			m.cfg.Name))
 	case c.newCluster != 0 && c.last.Cluster == uint64(c.newCluster):
 		m.foundClusterAfterClaim(ev.Terms)
-	case m.log != nil && !m.isDatabaseRolledBack() && m.verifyClaimHolderOrStop(m.table.Cluster):
-		c.highestCounter = c.last.Counter
+	case m.log != nil && !m.isDatabaseRolledBack():
+		m.verifyClaimHolderOrStop(m.table.Cluster)
 	}
 }
 
