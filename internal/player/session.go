@@ -104,7 +104,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, wire.AppendGoaway(nil, rejection))
 		return
 	}
-	if p.rejectIfSupersededLogin(e) || p.rejectIfOutdatedHello(e, &h) || p.deferHelloIfUnconfirmed(w, e, &h) {
+	if p.rejectIfSupersededLogin(w.Now(), e) || p.rejectIfOutdatedHello(e, &h) || p.deferHelloIfUnconfirmed(w, e, &h) {
 		return
 	}
 	s := p.session

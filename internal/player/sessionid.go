@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -72,7 +73,7 @@ func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string
 //
 // It also rejects a login that its gateway got before the current one. Example: a HELLO waits in the link to a paused owner, and the client
 // gives up and logs in again. When the first HELLO arrives at last, it must not end that session.
-func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
+func (p *Entity) rejectIfSupersededLogin(now time.Time, hello *envelope.Envelope) bool {
 	if p.session == nil {
 		return false
 	}
@@ -81,7 +82,7 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 	goaway := wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
 	switch namedLogin, isResume := loginTimeOf(p.Key, hello.Session); {
 	case isResume && namedLogin < currentLogin:
-	case !isResume && hello.Received != 0 && hello.Received+maxClockSkewMS <= currentLogin:
+	case !isResume && p.isReceivedBefore(now, hello, currentLogin):
 		goaway = wire.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has superseded this one", RetryMS: 1000}
 	default:
 		return false
@@ -89,6 +90,13 @@ func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 
 	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, wire.AppendGoaway(nil, goaway))
 	return true
+}
+
+// isReceivedBefore reports whether a gateway surely got a HELLO before a login. A login in the future proves nothing: a stop of all nodes
+// has set cluster time back since, and the player must not be locked out until it has caught up.
+func (p *Entity) isReceivedBefore(now time.Time, hello *envelope.Envelope, loginMS uint64) bool {
+	isInFuture := loginMS > uint64(p.deps.Clock.Of(now).UnixMilli())+maxClockSkewMS
+	return !isInFuture && hello.Received != 0 && hello.Received+maxClockSkewMS <= loginMS
 }
 
 // mayPrecedeLogin reports whether a HELLO is a new login whose timestamp is not after the session's. Within maxClockSkewMS that proves
