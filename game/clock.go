@@ -37,9 +37,9 @@ func (c *RoomContext) PlayTimeLeft(name string) time.Duration {
 	return max(countdown.Left, 0)
 }
 
-// Waits tells operators what the room is waiting for, and since when. f returns the zero time if the room is not waiting. `gamed check`
-// reports any room that has waited for 10 s. The server reports waits for tallies and for the play clock automatically. f runs after each
-// message, and must be cheap.
+// Waits tells operators what the room is waiting for, and since when, by [Context.Now]. f returns the zero time if the room is not waiting.
+// `gamed check` reports any room that has waited for 10 s. The server reports waits for tallies and for the play clock automatically.
+// f runs after each message, and must be cheap.
 func Waits[S any](f func(S) (since time.Time, what string)) Handler[S, *RoomContext] {
 	return newHandler(handlerID{Kind: "game.Waits"}, func(l *handlers[S, *RoomContext]) { l.describeWait = f })
 }

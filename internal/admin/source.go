@@ -52,7 +52,7 @@ type Timer struct {
 	Topic string    `json:"topic,omitempty"` // only for a player part
 	Kind  string    `json:"kind"`            // After, AfterPlay, ExpireAfter, SetTickInterval or Close
 	Name  string    `json:"name,omitempty"`
-	Due   time.Time `json:"due"`
+	Due   time.Time `json:"due"` // in cluster time
 }
 
 // StoredTable holds some rows of a room's key-value table or leaderboard.

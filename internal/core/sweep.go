@@ -58,10 +58,10 @@ func (c *Core) wakeEndedEntities(ctx context.Context, partition uint16, checksRo
 	}
 
 	var ended []string
-	now := c.opt.Clock.Of(time.Now())
+	now := time.Now()
 	_ = c.opt.Store.Scan(ctx, partition, func(r store.Record, damage error) error { // what is missed comes in the next period
 		end := entity.EndOf(r.Sections)
-		hasExpired := !end.IsZero() && end.Before(now)
+		hasExpired := !end.IsZero() && entity.TimeLeft(end, now, c.opt.Clock) < 0
 		needsCheck := checksRooms && player.HasPartThatEnds(r.Sections, c.Players.Games)
 		if damage == nil && (hasExpired || needsCheck) {
 			ended = append(ended, r.Key)

@@ -3,6 +3,7 @@ package entity
 import (
 	"time"
 
+	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -24,6 +25,15 @@ type Guests struct {
 func (g *Guests) LatestExpiry(now time.Time) time.Time {
 	step := max(g.TokenTTL/720, time.Second)
 	return now.Add(g.TokenTTL + step).Truncate(step)
+}
+
+// maxTrustedSkew is how far the time of day may differ from cluster time, and still decide alone when the state of guests is deleted. That
+// cannot be undone, and one machine whose clock is a year ahead must not delete all guests of its partitions.
+const maxTrustedSkew = 24 * time.Hour
+
+// TimeLeft returns how long an entity with this expiry time still lives. Expiry times are times of day, like those of tokens.
+func TimeLeft(end, now time.Time, cluster *clock.Clock) time.Duration {
+	return end.Sub(now) + max(cluster.Skew(now)-maxTrustedSkew, 0)
 }
 
 // EndOf returns the expiry time of a stored entity, or zero if it never expires.
@@ -52,7 +62,8 @@ func (r *Runtime) ExtendLife(until time.Time) {
 // ExtendLifeForGuests extends the entity's life until all existing guest tokens have expired.
 func (r *Runtime) ExtendLifeForGuests(w *shard.Worker) {
 	if r.deps.Guests.TokenTTL > 0 {
-		r.ExtendLife(r.deps.Guests.LatestExpiry(r.deps.Clock.Of(w.Now())))
+		untrustedLag := max(-r.deps.Clock.Skew(w.Now())-maxTrustedSkew, 0)
+		r.ExtendLife(r.deps.Guests.LatestExpiry(w.Now().Add(untrustedLag)))
 	}
 }
 
@@ -76,7 +87,7 @@ func (r *Runtime) HasEnded(w *shard.Worker) bool {
 		return false
 	}
 
-	left := time.Unix(r.endsAt, 0).Sub(r.deps.Clock.Of(w.Now()))
+	left := TimeLeft(time.Unix(r.endsAt, 0), w.Now(), r.deps.Clock)
 	if left > 0 {
 		w.WakeAt(w.Now().Add(left))
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/cluster/clock"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
@@ -47,6 +48,20 @@ func TestEcho(t *testing.T) {
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonBye || h.byes != 1 || len(h.calls) != 4 {
 		t.Fatalf("close reason = %v, BYEs = %d, calls = %q, want ReasonBye, 1 BYE, 4 calls", r, h.byes, h.calls)
+	}
+}
+
+func TestPong_HasClusterTime(t *testing.T) {
+	cluster := clock.New()
+	cluster.Follow(time.Now().Add(time.Hour), 0, time.Now(), true)
+	p := dial(t, start(t, newEcho(), func(o *Options) { o.ClusterClock = cluster }))
+	p.send(helloFrame("ann"))
+	p.frame()
+
+	p.send(wire.AppendPing(nil, wire.AppendStr(nil, "t")))
+	at, _ := wire.PongTime(p.frame())
+	if ahead := time.Until(time.UnixMilli(at)); ahead < time.Hour-patience {
+		t.Errorf("the time in PONG is %v ahead of the time of day, want 1h like cluster time", ahead)
 	}
 }
 

@@ -31,7 +31,7 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 			in.stopWithGoaway(protocol.CodeBadFrame, "PING: a broken element")
 		} else if c.chargeRateLimit(in, kind, 0) {
 			own := in.replyBuffer()
-			own.bytes = wire.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
+			own.bytes = wire.AppendServerPong(own.bytes, t, c.srv.opt.ClusterClock.Of(time.Now()).UnixMilli())
 		}
 	case kind == wire.KindPong:
 		in.wastedFrames++

@@ -17,6 +17,7 @@ import (
 
 	"gamed/internal/auth"
 	"gamed/internal/base/budget"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/listener/routes"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -116,6 +117,8 @@ type Options struct {
 	Words []part.TextCommand         // the games' commands for clients that type text, besides the built-in ones
 	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
 	Owner func(player string) string // returns the address of the node that runs a player, for WELCOME; "" or nil: none
+
+	ClusterClock *clock.Clock // the time in PONG, with which clients compare a game's deadlines; nil: the time of day
 
 	Logger     *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: metrics are counted but not registered

@@ -160,7 +160,7 @@ func New(opt Options) (_ *Node, err error) {
 	registerDiskMetrics(reg, cfg.DataDir)
 	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
-		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Undrain: n.undoDrain, Go: n.wg.Go,
+		Clock: n.clock, Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Undrain: n.undoDrain, Go: n.wg.Go,
 		Findings: n.collectFindings, Settings: n.sharedSettings, Logins: n.logins})
 	if n.secrets, err = secrets.Load(&n.opt.Config, n.log, reg); err != nil {
 		return nil, err

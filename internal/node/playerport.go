@@ -28,6 +28,7 @@ func (n *Node) openPlayerPort(words []part.TextCommand, reg prometheus.Registere
 	o.PerAddrConns = cmp.Or(cfg.AddressConns, listener.NoLimit)
 	o.PerAddrRate = cmp.Or(cfg.AddressRate, listener.NoLimit)
 	o.Words = words
+	o.ClusterClock = n.clock
 	o.Logger = n.log
 	o.Registerer = reg
 	o.Addrs = n.playerPortAddrsOfPeers

@@ -534,7 +534,7 @@ func (r *Entity) describeStoppage(w *shard.Worker) (since time.Time, waitsFor st
 		return time.Time{}, ""
 	}
 
-	since = w.Now().Add(since.Sub(now)).Round(time.Second) // so that the status stays the same
+	since = since.Round(time.Second) // so that the status stays the same
 	if r.clock.IsAwaitingPlayers() {
 		return since, "players who are reconnecting"
 	}

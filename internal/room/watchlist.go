@@ -12,7 +12,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// Status is what operators see of a room.
+// Status is what operators see of a room. Its times are in cluster time.
 type Status = part.Status
 
 // largeRoomMembers is the number of members from which a room is on the Watchlist.
@@ -38,7 +38,11 @@ func (r *Entity) currentStatus(w *shard.Worker) (s Status) {
 			s.WaitsFor = waitsFor
 		}
 	}
-	r.collector.reportWaits(noteWait)
+	r.collector.reportWaits(func(since time.Time, waitsFor string) {
+		if !since.IsZero() {
+			noteWait(r.deps.Clock.Of(since), waitsFor)
+		}
+	})
 	noteWait(r.describeStoppage(w))
 
 	s.Members += r.members.Len()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/base/timing"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/shard"
 )
 
@@ -36,8 +37,10 @@ func TestWatchlist_ListsLargeRoomUntilMove(t *testing.T) {
 
 func TestWatchlist_ExplainsPendingCount(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
+		r.deps.Clock = clock.New()
+		r.deps.Clock.Follow(time.Now().Add(-time.Hour), 0, time.Now(), true)
 		asked := r.collects()
-		began := time.Now()
+		began := r.deps.Clock.Of(time.Now())
 		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.answerProbesFor(4 * timing.Resend) // two attempts fail
 		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(timing.Resend)) {

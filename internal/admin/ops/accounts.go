@@ -179,12 +179,13 @@ func (s *Service) runCommand(ctx context.Context, c accounts.Command) (admin.Acc
 	case result.Code != protocol.CodeOK:
 		return admin.Account{}, newRejection(result.Code, result.Reason)
 	}
-	return describeAccount(&result), nil
+	return s.describeAccount(&result), nil
 }
 
-func describeAccount(result *accounts.Result) admin.Account {
+func (s *Service) describeAccount(result *accounts.Result) admin.Account {
 	stored := &result.Account
-	out := admin.Account{Player: result.Player, Account: stored.Peer, Status: "active", ErasedAt: timeOrZero(stored.ErasedAt)}
+	erasedAt := timeOrZero(stored.ErasureTime(s.opt.Clock.Skew(time.Now())))
+	out := admin.Account{Player: result.Player, Account: stored.Peer, Status: "active", ErasedAt: erasedAt}
 	switch {
 	case stored.Erasure == accounts.Erased:
 		out.Status = "erased"

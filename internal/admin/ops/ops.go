@@ -12,6 +12,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/base/logging/metric"
 	"gamed/internal/cluster"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/config"
 	"gamed/internal/core"
 	"gamed/internal/envelope"
@@ -29,6 +30,7 @@ type Options struct {
 	Log      *slog.Logger
 	Registry *prometheus.Registry
 	Memory   *memlimit.Watcher
+	Clock    *clock.Clock
 
 	Ready    func() (ok bool, reasons []string) // whether the node accepts players
 	Findings func() []admin.Finding             // problems that only the node knows

@@ -123,14 +123,15 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 
 // largestOrLongestWaitingRooms returns the rooms of this node that admin.NotableRooms picks.
 func (s *Service) largestOrLongestWaitingRooms() (rooms []admin.Room) {
+	now := s.opt.Clock.Of(time.Now())
 	for topic, status := range s.core.Watchlist.All {
 		r := admin.Room{Topic: topic, Node: s.router.Self().Name, Members: status.Members, WaitsFor: status.WaitsFor}
 		if !status.WaitingSince.IsZero() {
-			r.WaitingSeconds = int(time.Since(status.WaitingSince).Seconds())
+			r.WaitingSeconds = int(now.Sub(status.WaitingSince).Seconds())
 		}
 		for _, i := range status.Islands {
 			r.Islands = append(r.Islands, admin.Island{Name: i.Name, Players: i.Players, DelayMS: i.Delay.Milliseconds(),
-				IsConnected: i.IsConnected(time.Now()), IsCounted: i.IsCounted})
+				IsConnected: i.IsConnected(now), IsCounted: i.IsCounted})
 		}
 		rooms = append(rooms, r)
 	}

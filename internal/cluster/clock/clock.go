@@ -6,6 +6,9 @@
 // own start, with its monotonic clock, and follows the longest-standing member of the table. Heartbeats carry the time (see package
 // cluster).
 //
+// Games, their deadlines and PONG use this cluster time. Tokens, bans, certificates, logs and file names use the machine's time of day. The
+// two part when somebody sets a machine's clock, or when it sleeps, so never compare one with the other.
+//
 //	c := clock.New()
 //	c.Follow(reference, rtt, now, true) // a node that has just joined adopts the cluster's time
 //	at := c.Of(time.Now())           // this moment in cluster time; the nodes agree to a few milliseconds
@@ -47,6 +50,11 @@ func (c *Clock) Of(local time.Time) time.Time {
 		return local
 	}
 	return c.startedAt.Add(local.Sub(c.startedAt) + time.Duration(c.offset.Load()))
+}
+
+// Skew returns how far the machine's time of day is ahead of cluster time. The moment must come from time.Now.
+func (c *Clock) Skew(local time.Time) time.Duration {
+	return local.Round(0).Sub(c.Of(local).Round(0)) // with monotonic readings, Sub would not see that the machine's clock was set
 }
 
 // slew limits how fast the clock is corrected backwards: by 1/slew of the time that has passed. So the clock runs slower for a while, but

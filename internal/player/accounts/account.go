@@ -38,6 +38,8 @@ type State struct {
 	Erasure   ErasurePhase `msgpack:"erasure"`
 	ErasedAt  int64        `msgpack:"erased_at"`  // when the last erasure began, in Unix seconds. Tokens up to then stay invalid
 	ErasureID uint64       `msgpack:"erasure_id"` // the command that began it
+	// IsErasedAtTimeOfDay says that ErasedAt is a time of day, like a token's iat. Up to 0.5.0 it was in cluster time.
+	IsErasedAtTimeOfDay bool `msgpack:"erased_at_time_of_day,omitempty"`
 	// FormerAccount is the account that was linked to this player before its erasure. A ban of the player also applies to that account,
 	// because abuse reports name the player.
 	FormerAccount string `msgpack:"former_account"`
@@ -48,7 +50,7 @@ type State struct {
 // Ban keeps a player from logging in. The zero value is no ban.
 type Ban struct {
 	Reason string `msgpack:"reason"`
-	Until  int64  `msgpack:"until"` // in Unix seconds; 0: the ban does not expire
+	Until  int64  `msgpack:"until"` // a time of day, in Unix seconds; 0: the ban does not expire
 }
 
 // MaxBanReason is the maximum length of a ban's reason, in bytes.
@@ -84,9 +86,19 @@ var (
 	tokenClaimed = part.Failed(protocol.CodeBadToken, -1, "this guest has become an account: use the account's token")
 )
 
-// CheckToken returns why a token is no longer valid for the player, or nil.
-func (a *State) CheckToken(t Token) *part.Reply {
-	isOlder := t.IssuedAt != 0 && t.IssuedAt <= a.ErasedAt
+// ErasureTime returns the time of day at which the last erasure began, in Unix seconds, or 0. skew is how far the time of day is ahead of
+// cluster time now. Nobody knows whether the clocks were so far apart when an old release wrote its stamp, so the later reading counts:
+// a player can get a new token, but an old one must never come back.
+func (a *State) ErasureTime(skew time.Duration) int64 {
+	if a.ErasedAt == 0 || a.IsErasedAtTimeOfDay {
+		return a.ErasedAt
+	}
+	return a.ErasedAt + int64(max(skew, 0)/time.Second)
+}
+
+// checkToken returns why a token is no longer valid for the player, or nil. skew is as for [State.ErasureTime].
+func (a *State) checkToken(t Token, skew time.Duration) *part.Reply {
+	isOlder := t.IssuedAt != 0 && t.IssuedAt <= a.ErasureTime(skew)
 	switch {
 	case isOlder, t.IsRenewable && a.ErasedAt != 0:
 		return &tokenErased
@@ -118,7 +130,7 @@ func (a *Account) Stored() State {
 func (a *Account) IsErased() bool { return a != nil && a.Erasure != NotErased }
 
 // IsBanned reports whether a ban is in force.
-func (a *Account) IsBanned(w *shard.Worker) bool { return a.Ban.isInForce(a.now(w)) }
+func (a *Account) IsBanned(w *shard.Worker) bool { return a.Ban.isInForce(w.Now().Unix()) }
 
 // AfterMessage continues the erasure and the open commands. Call it at the end of each message, before the change is committed.
 func (a *Account) AfterMessage(w *shard.Worker) {
@@ -147,14 +159,16 @@ func (a *Account) persist() {
 	a.runtime.MarkAllDurable()
 }
 
-func (a *Account) now(w *shard.Worker) int64 { return a.runtime.Deps().Clock.Of(w.Now()).Unix() }
+func (a *Account) clockSkew(w *shard.Worker) time.Duration {
+	return a.runtime.Deps().Clock.Skew(w.Now())
+}
 
 func (a *Account) isStorable() bool {
 	return a.runtime.Deps().Replica.CheckStorable(a.runtime.Key) == nil
 }
 
 func (a *Account) dropExpiredBan(w *shard.Worker) {
-	if a.Ban.Until != 0 && a.Ban.Until <= a.now(w) {
+	if a.Ban.Until != 0 && a.Ban.Until <= w.Now().Unix() {
 		a.Ban = Ban{}
 		a.Record(a.runtime.Change())
 	}
@@ -189,7 +203,7 @@ func (a *Account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool
 	isReconnect := hello.Session != "" && hello.Session != wire.LastSession
 
 	var goaway wire.Goaway
-	switch invalid := a.CheckToken(token); {
+	switch invalid := a.checkToken(token, a.clockSkew(w)); {
 	case a.Ban.isSet():
 		goaway = a.Ban.goaway()
 	case invalid != nil:

@@ -73,7 +73,7 @@ var (
 
 func (a *Account) apply(w *shard.Worker, c *Command) *part.Reply {
 	a.dropExpiredBan(w)
-	switch invalid := a.CheckToken(c.Token); {
+	switch invalid := a.checkToken(c.Token, a.clockSkew(w)); {
 	case c.Action != ActionInspect && !a.isStorable():
 		return &notStored
 	case !a.confirmAlias(c.Alias):
@@ -99,7 +99,7 @@ func (a *Account) apply(w *shard.Worker, c *Command) *part.Reply {
 }
 
 func (a *Account) setBan(w *shard.Worker, ban Ban) *part.Reply {
-	if ban.Until != 0 && ban.Until <= a.now(w) {
+	if ban.Until != 0 && ban.Until <= w.Now().Unix() {
 		ban = Ban{}
 	}
 	switch {

@@ -42,7 +42,8 @@ func (a *Account) erase(w *shard.Worker, commandID uint64) *part.Reply {
 	if a.Erasure == NotErased {
 		a.IsClaimed = a.isClaimed() // record the claim before the game state from which it is inferred is deleted
 		a.Erasure = Draining
-		a.ErasedAt = a.now(w)
+		a.ErasedAt = w.Now().Unix()
+		a.IsErasedAtTimeOfDay = true
 		a.ErasureID = commandID
 		a.drainUntil = new(w.Now().Add(maxDrainTime))
 		a.persist()
@@ -143,7 +144,7 @@ func (a *Account) closeParts(w *shard.Worker, matches func(topic string) bool) b
 
 func (a *Account) unlink(w *shard.Worker) {
 	if a.Link == Linked && a.Peer != a.player.Name() {
-		tombstone := State{Erasure: Erased, ErasedAt: a.ErasedAt, ErasureID: a.ErasureID, Ban: a.Ban}
+		tombstone := State{Erasure: Erased, ErasedAt: a.ErasedAt, IsErasedAtTimeOfDay: a.IsErasedAtTimeOfDay, ErasureID: a.ErasureID, Ban: a.Ban}
 		a.runtime.DeliverToAccount(w, a.Peer, unlinkEvent, envelope.Marshal(&peerMessage{Tombstone: tombstone}))
 	}
 }

@@ -11,7 +11,7 @@ import (
 // renew records the expiry of a guest's renewed token. The change is durable, because the guest relies on it for weeks.
 func renew(p Player, until time.Time) *part.Reply {
 	a := p.Account().Stored()
-	switch invalid := a.CheckToken(Token{IsGuest: true, IsRenewable: true}); {
+	switch invalid := a.checkToken(Token{IsGuest: true, IsRenewable: true}, 0); {
 	case invalid != nil:
 		return invalid
 	case p.Runtime().LastsUntil(until):

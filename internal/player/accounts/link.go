@@ -51,7 +51,7 @@ var (
 // link is the first step of linking: the guest reserves the account, and asks it to become an alias.
 func (a *Account) link(w *shard.Worker, c *Command) *part.Reply {
 	switch {
-	case a.Erasure != NotErased, a.CheckToken(c.Token) == &tokenErased:
+	case a.Erasure != NotErased, a.checkToken(c.Token, a.clockSkew(w)) == &tokenErased:
 		return &tokenErased
 	case a.Link == Linked && a.Peer == c.Account:
 		return &succeeded
@@ -98,7 +98,7 @@ func (a *Account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.
 // acceptLink is the second step of linking: the account becomes an alias of the guest, unless it is banned or in use.
 func (a *Account) acceptLink(w *shard.Worker, guest string, token Token) *part.Reply {
 	a.dropExpiredBan(w)
-	switch invalid := a.CheckToken(token); {
+	switch invalid := a.checkToken(token, a.clockSkew(w)); {
 	case invalid != nil:
 		return invalid
 	case a.Ban.isSet():
