@@ -7,6 +7,8 @@ package game
 // f is called after each message to the player's entity. It must be fast and read-only, and it sees the zero state before [OnCreate]. Its
 // result applies while the player is a member of the topic. In the topic without an id, such as "cards:", it also applies whenever the part
 // has state.
+//
+// A player whose token expires during play may go on calling the topic until five minutes after the play, and for an hour at most.
 func InPlay[S any](f func(S) bool) Handler[S, *PlayerContext] {
 	return newHandler(handlerID{Kind: "game.InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f })
 }

@@ -23,6 +23,11 @@ import (
 // Skew is the tolerated clock skew between a token's issuer and this node.
 const Skew = 30 * time.Second
 
+// HasExpired reports whether a login has rejected a token as expired for at least the given time. expiresAt is in Unix seconds; 0: never.
+func HasExpired(expiresAt int64, since time.Duration) bool {
+	return expiresAt != 0 && time.Now().Add(-Skew-since).Unix() >= expiresAt
+}
+
 // maxTokenBytes is the limit for a token, in bytes. A longer one does not fit into HELLO.
 const maxTokenBytes = protocol.MaxFrameHello
 

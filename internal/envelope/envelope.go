@@ -71,6 +71,7 @@ const (
 	FlagChecked    Flags = 1 << 29 // Out: the socket belongs to its session, as of the table whose term is Ref
 	FlagAudit      Flags = 1 << 30 // Seen, AskSeen: only the socket is checked. A Seen may have the socket's audit.SocketHash in Ref
 	FlagPaced      Flags = 1 << 31 // Push: a part of a large view. From now on, a stream.Receipt says when the receiver is behind
+	FlagExpired    Flags = 1 << 32 // Frames: the client's token has expired, so it may only finish the games in progress
 )
 
 // Has reports whether any of these flags is set.

@@ -77,6 +77,8 @@ type Gateway struct {
 type socket struct {
 	conn CorkedConn
 	id   uint64
+	// tokenExpiresAt is in Unix seconds. It is 0 if the socket may outlive its token, as a guest's does.
+	tokenExpiresAt int64
 
 	isBacklogWatched atomic.Bool   // the player's entity is notified until the client has caught up
 	countedTopics    atomic.Uint64 // see CountTopic
@@ -161,6 +163,9 @@ func (g *Gateway) Hello(c Conn, h wire.Hello) {
 		hello:      &pendingHello{Envelope: e, receivedAt: now},
 		hasBacklog: true,
 		doubts:     doubtfulCalls{highestRef: h.Ref, upTo: h.Ref},
+	}
+	if c.Role() != part.GuestRole {
+		sock.tokenExpiresAt = c.Identity().ExpiresAt
 	}
 
 	m := g.socketMapFor(sock.id)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/auth"
 	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -149,6 +150,9 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 		e.Received = g.clusterMillis(received)
 		if sock.isInPlay && len(frames) <= shard.MaxUrgentBytes && sock.urgentReads.Take(time.Now().UnixNano(), shard.HandRate) {
 			e.Flags |= envelope.FlagUrgent
+		}
+		if auth.HasExpired(sock.tokenExpiresAt, 0) {
+			e.Flags |= envelope.FlagExpired
 		}
 		err = g.router.RouteToPartition(e, sock.partition)
 		e.Payload = nil

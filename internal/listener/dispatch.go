@@ -49,7 +49,7 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 
 // admitCall reports whether a well-formed call of any dialect may go to the handler.
 func (c *Conn) admitCall(in *readState, ref uint64) bool {
-	if c.token != nil && c.token.hasExpiredRole() {
+	if c.token != nil && !c.token.mayCall() {
 		// Go clients take expired_token on an open socket as final, even with a token function. So the next login decides.
 		in.mustStop = true
 		in.closeInfo = closeInfo{reason: reasonOf(protocol.CodeExpiredToken), code: protocol.CodeUnavailable,

@@ -6,7 +6,9 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
+	"gamed/internal/auth"
 	"gamed/internal/base/budget"
+	"gamed/internal/part"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -79,7 +81,8 @@ func (c *Conn) authenticate(h wire.Hello) (protocol.Code, error) {
 	if !protocol.ValidPlayer(id.Player) {
 		return protocol.CodeBadToken, errSubject
 	}
-	if id.hasExpiredRole() { // a program's own check may accept it, and the client would then reconnect at every call
+	// A program's own check may accept an expired token, and the client would then reconnect at every call.
+	if id.Role != part.GuestRole && auth.HasExpired(id.ExpiresAt, 0) {
 		return protocol.CodeExpiredToken, errExpired
 	}
 

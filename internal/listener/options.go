@@ -39,11 +39,20 @@ func (i *Identity) ForEntity() part.Identity {
 	return part.Identity{IsGuest: i.IsGuest, ExpiresAt: i.ExpiresAt, IssuedAt: max(i.IssuedAt, 1), Topics: i.Topics, Claims: i.Claims}
 }
 
-// hasExpiredRole reports whether the token grants a role, and a login would now reject it as expired. Any handler can ask for the caller's
-// role, so no further call may pass. The role of a guest grants nothing.
-func (i *Identity) hasExpiredRole() bool {
-	grantsRole := i.Role != "" && i.Role != part.GuestRole
-	return grantsRole && i.ExpiresAt != 0 && time.Now().Add(-auth.Skew).Unix() >= i.ExpiresAt
+// maxOvertime is how long an expired token without a role may go on with a game in progress. Within that time the player's entity decides.
+const maxOvertime = time.Hour
+
+// mayCall reports whether the token's calls may still reach the player's entity. Any handler can ask for the caller's role, so a role ends
+// with its token. The role of a guest grants nothing, and a guest's socket outlives its token.
+func (i *Identity) mayCall() bool {
+	switch i.Role {
+	case part.GuestRole:
+		return true
+	case "":
+		return !auth.HasExpired(i.ExpiresAt, maxOvertime)
+	default:
+		return !auth.HasExpired(i.ExpiresAt, 0)
+	}
 }
 
 // Options are the settings of a Server. For durations, sizes and limits, 0 means the value in DefaultOptions. Rate 0 means no limit.

@@ -117,7 +117,7 @@ func (p *Entity) markIfUrgent(w *shard.Worker, c *clientCall, topic string) {
 		return
 	}
 
-	isEntitled := entity.IsPrivileged(p.session.role) || p.isInPlay(w, topic) // a host must be able to void a question
+	isEntitled := entity.IsPrivileged(p.session.role) || p.isInPlay(w.Now(), topic) // a host must be able to void a question
 	if isEntitled && p.session.urgentBucket.Take(w.Now().UnixNano(), shard.HandRate) {
 		c.priority = envelope.FlagUrgent
 	}

@@ -23,6 +23,8 @@ type clientCall struct {
 	origin   callOrigin
 	age      time.Duration  // since its gateway has received it
 	priority envelope.Flags // FlagUrgent, FlagHeavy or neither
+
+	hasExpiredToken bool
 }
 
 // callOrigin says why a call runs. Only a call from the socket is ever shed.
@@ -81,6 +83,7 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	call := &p.local.call
+	call.hasExpiredToken = e.Flags.Has(envelope.FlagExpired)
 	call.age = 0
 	if e.Received > 0 {
 		call.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
@@ -138,6 +141,10 @@ func (p *Entity) sendSessionUnknown(e *envelope.Envelope) {
 // handleClientCall begins one call of the client. A duplicate gets the original reply and is not executed again.
 func (p *Entity) handleClientCall(w *shard.Worker, c *clientCall) {
 	s := p.session
+	if s.hasRefusedExpiredCall() {
+		return
+	}
+
 	ref := c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 	if p.HasUnstoredParts() {
@@ -148,10 +155,15 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *clientCall) {
 		p.refuseWithoutCaching(ref, reservedRef)
 		return
 	}
+	mayBeUsed := ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0
+	if ref != 0 && mayBeUsed && p.handleIfDuplicateCall(&c.Call) {
+		return
+	}
+	if c.hasExpiredToken && !p.admitExpiredCall(w, c) {
+		return
+	}
+
 	if ref != 0 {
-		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleIfDuplicateCall(&c.Call) {
-			return
-		}
 		s.replies.raiseHighestRef(ref)
 	}
 	p.dispatchCall(w, c)

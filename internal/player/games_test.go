@@ -80,6 +80,9 @@ func (p *probe) OnCall(c *part.Context, m *part.Message) {
 	case "play":
 		p.isInPlay = true
 		c.Changed()
+	case "rest":
+		p.isInPlay = false
+		c.Changed()
 	case "sleep":
 		time.Sleep(shard.BatchBudget / 4)
 	case "save":

@@ -3,6 +3,7 @@ package player
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
@@ -22,7 +23,7 @@ func (p *Entity) inPlayFlag(w *shard.Worker) (flag envelope.Flags, isNews bool) 
 		return 0, false
 	}
 
-	isInPlay := p.isInPlay(w, "")
+	isInPlay := p.isInPlay(w.Now(), "")
 	isNews = isInPlay != s.isGatewayInPlay
 	s.isGatewayInPlay = isInPlay
 	if isInPlay {
@@ -33,11 +34,11 @@ func (p *Entity) inPlayFlag(w *shard.Worker) (flag envelope.Flags, isNews bool) 
 
 // isInPlay reports whether the game of a topic, or with "" any game, says that the player is in active play (game.InPlay). A panic in that
 // hook counts as in play, because an extra heartbeat is harmless.
-func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
+func (p *Entity) isInPlay(now time.Time, topic string) (isInPlay bool) {
 	var pt *entity.Part
 	defer func() {
 		if cause := recover(); cause != nil {
-			p.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: p.Key, What: pt.Topic, Cause: fmt.Sprint("game.InPlay panicked: ", cause)})
+			p.deps.OnDeadLetter(actor.DeadLetter{At: now, Key: p.Key, What: pt.Topic, Cause: fmt.Sprint("game.InPlay panicked: ", cause)})
 			isInPlay = true
 		}
 	}()

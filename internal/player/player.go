@@ -228,6 +228,9 @@ func (p *Entity) beginMessage() {
 	p.local.framePart = nil
 	p.Start()
 	p.dirty = 0
+	if p.session != nil && p.session.isGatewayInPlay {
+		p.recordPlaysIfExpired()
+	}
 }
 
 func (p *Entity) finishMessage(w *shard.Worker) {

@@ -61,7 +61,8 @@ type session struct {
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 	sample           audit.Sample   // of conn and topics; reset when either changes
 
-	goaway *wire.Goaway // sent to the socket, which has not closed yet
+	goaway    *wire.Goaway // sent to the socket, which has not closed yet
+	lastPlays *lastPlays   // nil until the token of conn expires
 }
 
 // pendingResume collects the replies of the joined rooms while a session resumes. WELCOME is sent when all rooms have replied.
@@ -153,6 +154,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		// Drop the pending requests for topic states: a state requested for the old socket would be too old for the new one.
 		s.openCalls = slices.DeleteFunc(s.openCalls, func(o openCall) bool { return o.stateTopic != "" })
 		s.helloAt = w.Now()
+		s.lastPlays = nil
 		s.openedAtMS = p.socketOpenedAtMS(w.Now(), e)
 		s.attempt = 0
 		if e.Session == s.id {

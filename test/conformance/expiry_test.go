@@ -73,6 +73,8 @@ func TestRole_EndsWithItsToken(t *testing.T) {
 
 			thief := connect("thief", "banker,3s")
 			renewed := connect("renewed", "banker,3s", "banker,1h")
+			blocked := connect("blocked", ",3s")
+			player := connect("player", ",3s", ",1h")
 			demoted := connect("demoted", "banker,3s", ",1h")
 			awaitEnd(t, lib.name+"demoted,banker,3s")
 
@@ -80,7 +82,10 @@ func TestRole_EndsWithItsToken(t *testing.T) {
 			doAndAwait(t, renewed, "reply", "ok", deposit...)
 			doAndAwait(t, demoted, "reply", "forbidden", deposit...)
 			doAndAwait(t, connect("guest", "guest,-1m"), "reply", "forbidden", deposit...)
-			doAndAwait(t, connect("player", ",-1m"), "reply", "ok", "call", 1, "bank:", "balance", map[string]any{})
+
+			balance := []any{"call", 1, "bank:", "balance", map[string]any{}}
+			doAndAwait(t, blocked, "lost", "expired_token", balance...)
+			doAndAwait(t, player, "reply", "ok", balance...)
 		})
 	}
 }

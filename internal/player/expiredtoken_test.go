@@ -1,0 +1,132 @@
+package player
+
+import (
+	"testing"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+const tokenTTL = time.Minute
+
+// loginUntil logs in without a role, and returns the session.
+func (r *rig) loginUntil(conn uint64, session string, expiry time.Time) string {
+	hello := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session}
+	hello.SetIdentity(part.Identity{ExpiresAt: expiry.Unix()})
+	r.sayHello(hello)
+	return r.conn(conn).welcome.Session
+}
+
+func (r *rig) sendExpired(conn uint64, f frames) heard {
+	r.Post(envelope.Envelope{Kind: envelope.Frames, Flags: envelope.FlagExpired, Conn: conn, Node: far, Payload: f})
+	return r.conn(conn)
+}
+
+// wantExpiredCall makes a call with an expired token on connection 1. It must either succeed, or close the socket.
+func (r *rig) wantExpiredCall(ref uint64, topic, event string, wantsReply bool) {
+	r.t.Helper()
+	h := r.sendExpired(1, frames{}.call(ref, topic, event, nil))
+	isClosed := h.goaway != nil && h.goaway.Code == protocol.CodeUnavailable && h.goaway.RetryMS == 0
+	if isAnswered := len(h.replies) > 0; isAnswered != wantsReply || isClosed == wantsReply {
+		r.t.Errorf("call %d, %s %s: replies = %+v, GOAWAY = %+v, want a reply = %t", ref, topic, event, h.replies, h.goaway, wantsReply)
+	}
+}
+
+// runInPlay is run for a player who is in play in the topic "solo:", and whose token has just expired.
+func runInPlay(t *testing.T, f func(t *testing.T, r *rig, session string)) {
+	runWithClocksApart(t, func(t *testing.T, r *rig) {
+		session := r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "solo:", "play", nil)
+		time.Sleep(tokenTTL)
+		f(t, r, session)
+	})
+}
+
+func TestExpiredToken_CallsOnlyTopicsInPlay(t *testing.T) {
+	runInPlay(t, func(t *testing.T, r *rig, session string) {
+		r.wantExpiredCall(2, "solo:", "add", true)
+
+		later := frames{}.call(4, "probe:a", "add", nil).call(5, "solo:", "add", nil)
+		h := r.sendExpired(1, append(frames{}.call(3, "solo:", "get", nil), later...))
+		if len(h.replies) != 1 || h.goaway == nil {
+			t.Fatalf("replies = %+v, GOAWAY = %+v, want the reply to call 3, and GOAWAY", h.replies, h.goaway)
+		}
+		if h := r.sendExpired(1, frames{}.call(6, "solo:", "add", nil)); len(h.replies) > 0 {
+			t.Errorf("a call behind the refused one got %+v, want no reply", h.replies)
+		}
+
+		r.loginUntil(2, session, time.Now().Add(tokenTTL))
+		h = r.send(2, later)
+		for ref, want := range map[uint64]int64{4: 1, 5: 2} {
+			wantCode(t, h.reply(t, ref), protocol.CodeOK)
+			fields := part.Payload(h.reply(t, ref).Payload).Fields()
+			if got := fields.Int("n"); got != want {
+				t.Errorf("after the login, call %d counted to %d, want %d", ref, got, want)
+			}
+		}
+	})
+}
+
+func TestExpiredToken_CannotCast(t *testing.T) {
+	runInPlay(t, func(_ *testing.T, r *rig, _ string) { r.wantExpiredCall(0, "probe:a", "add", false) })
+}
+
+func TestExpiredToken_GetsCachedReply(t *testing.T) {
+	runInPlay(t, func(_ *testing.T, r *rig, _ string) {
+		r.call(1, 2, "probe:a", "add", nil)
+		r.wantExpiredCall(2, "probe:a", "add", true)
+	})
+}
+
+// The client is silent from before the expiry until after the end of the play.
+func TestExpiredToken_HasFiveMinutesAfterPlay(t *testing.T) {
+	runInPlay(t, func(_ *testing.T, r *rig, _ string) {
+		time.Sleep(2 * playGrace)
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.beginMessage()
+			p.findPart("solo:").Player.(*probe).isInPlay = false
+			p.finishMessage(w)
+		})
+
+		time.Sleep(playGrace - time.Second)
+		r.wantExpiredCall(2, "solo:", "get", true)
+		time.Sleep(time.Second)
+		r.wantExpiredCall(3, "solo:", "get", false)
+	})
+}
+
+func TestExpiredToken_GainsNoTimeByPlayingAgain(t *testing.T) {
+	runInPlay(t, func(_ *testing.T, r *rig, _ string) {
+		r.wantExpiredCall(2, "solo:", "rest", true)
+		r.wantExpiredCall(3, "solo:", "play", true)
+		time.Sleep(playGrace)
+		r.wantExpiredCall(4, "solo:", "get", false)
+	})
+}
+
+func TestExpiredToken_GainsNothingFromEarlierPlay(t *testing.T) {
+	run(t, func(_ *testing.T, r *rig) {
+		r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "solo:", "play", nil)
+		r.call(1, 2, "solo:", "rest", nil)
+		time.Sleep(tokenTTL)
+		r.wantExpiredCall(3, "solo:", "get", false)
+	})
+}
+
+// The owner's time of day is an hour ahead of the gateway's, or an hour behind.
+func TestExpiredToken_IsJudgedByGateway(t *testing.T) {
+	for _, left := range []time.Duration{-time.Hour, time.Hour} {
+		run(t, func(t *testing.T, r *rig) {
+			r.loginUntil(1, "", time.Now().Add(left))
+			wantCode(t, r.call(1, 1, "probe:a", "add", nil), protocol.CodeOK)
+			r.call(1, 2, "solo:", "play", nil)
+
+			r.wantExpiredCall(3, "solo:", "add", true)
+			r.wantExpiredCall(4, "probe:a", "add", false)
+		})
+	}
+}
