@@ -1,6 +1,7 @@
 package game
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -116,7 +117,7 @@ type None = struct{}
 
 // Refusal is an error with a code for the client.
 type Refusal struct {
-	Code protocol.Code // machine-readable, such as protocol.CodeForbidden
+	Code protocol.Code // machine-readable, such as protocol.CodeForbidden; "": invalid
 	Text string        // human-readable; sent to the client, so it must not contain secrets
 }
 
@@ -153,8 +154,8 @@ var (
 func errorAnswer(err error) part.Reply {
 	a := part.Reply{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
 	if r, ok := errors.AsType[*Refusal](err); ok && r.Code != protocol.CodeOK { // the code ok would look like success
-		a.Code = r.Code
-		a.Text = r.Text // the text of the errors that wrap it may be secret
+		a.Code = cmp.Or(r.Code, protocol.CodeInvalid) // without a code the client would get no reply
+		a.Text = r.Text                               // the text of the errors that wrap it may be secret
 	}
 	if a.Code.Class() == protocol.ClassRetry {
 		a.Retry = time.Second

@@ -29,7 +29,8 @@ func newHandler[S any, C AnyContext](id handlerID, register func(*handlers[S, C]
 
 type handlerID = typed.HandlerID
 
-// Rule determines who may send an event. The default is Members in a room, and Anyone in a player part.
+// Rule determines who may send an event: [Anyone], [Members] or a [Role]. Without a rule, it is Members in a room, and Anyone in a player
+// part. Any other value is a mistake, also the empty string, and makes [On] and [Read] panic.
 type Rule string
 
 // Anyone admits all players, even if they have not joined. Members admits only those who have joined the topic's room, and admits
@@ -44,11 +45,23 @@ const rolePrefix = "role "
 // Role admits players whose token has this role. They need not have joined.
 func Role(name string) Rule { return Rule(rolePrefix + name) }
 
+// checkRule panics on a rule that is not known. A plain "host" compiles as a Rule, and must not admit anybody.
+func checkRule(event string, rule Rule) Rule {
+	switch role, isRole := strings.CutPrefix(string(rule), rolePrefix); {
+	case isRole && role == "": // every player without a role would have it
+		panic("game: " + event + ": the name in game.Role is empty: name a role, or use game.Anyone")
+	case !isRole && rule != Anyone && rule != Members:
+		panic(fmt.Sprintf("game: %s: unknown access rule %q: use game.Anyone, game.Members or game.Role(name)", event, rule))
+	}
+	return rule
+}
+
 // On handles a client event. The result of f is the reply. A payload that does not match In is rejected as invalid, and f does not run. If
 // f returns an error, its changes are rolled back, and the client gets invalid or the code passed to [Refuse]. If f panics, the client gets
 // internal. The reply has the limits of [RoomContext.Broadcast]. See [Rule] for who may call.
 //
-// On panics if the event is "join" or "leave" or begins with a dot, if there are several rules, or if In or Out cannot be encoded.
+// On panics if the event is "join" or "leave" or begins with a dot, if its rule is unknown or there are several, or if In or Out cannot be
+// encoded.
 func On[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(*S, C, In) (Out, error), who ...Rule) Handler[S, C] {
 	return clientHandler(newEventHandler(string(event), fromClients, f), who)
 }
@@ -68,7 +81,7 @@ func clientHandler[S any, C AnyContext](h *eventHandler[S, C], rules []Rule) Han
 	case len(rules) > 1:
 		panic("game: " + h.event + " has more than one access rule: use one")
 	case len(rules) == 1:
-		h.rule = rules[0]
+		h.rule = checkRule(h.event, rules[0])
 	}
 	return newHandler(handlerID{Kind: "game.On", Name: h.event}, func(l *handlers[S, C]) { l.events[h.event] = h })
 }
@@ -216,6 +229,9 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 
 	for _, h := range list {
 		id, setHook := typed.Declaration(h.privateHandler)
+		if setHook == nil && h.register == nil {
+			panic("game: a Handler is the zero value: create it with a function such as game.On")
+		}
 		if l.declared[id] {
 			panic(fmt.Sprintf("game: two handlers for %v", id))
 		}

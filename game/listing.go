@@ -41,9 +41,17 @@ func (l Labels) containsAll(wanted Labels) bool {
 // If no room has a free seat, find opens one and runs open in it, which may reject the request. Rooms of this kind can only be created this
 // way, and other ids are not_found. After its last player leaves, a room waits 30 s for somebody to return, and then closes. A room that
 // has run an OnDeliver, awaited an OnDelivered or called Durable may hold money, so it closes only if it has [OnClose].
-// Once somebody has joined, a positive [Context.ExpireAfter] replaces the 30 s.
+// Once somebody has joined, a positive [Context.ExpireAfter] replaces the 30 s. open may be nil.
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
-	return newHandler(handlerID{Kind: "game.Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open })
+	return newHandler(handlerID{Kind: "game.Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = orAcceptAll(open) })
+}
+
+// orAcceptAll replaces a nil function, which would mean that the game has no lobby, and let clients invent the ids of rooms.
+func orAcceptAll[S any](open func(*S, *RoomContext, Labels) error) func(*S, *RoomContext, Labels) error {
+	if open == nil {
+		return func(*S, *RoomContext, Labels) error { return nil }
+	}
+	return open
 }
 
 // The messages between a lobby and its rooms. Both are sent with Deliver, so they arrive once and in order.

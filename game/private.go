@@ -13,10 +13,7 @@ import (
 // other id is not_found. A [Lobby] of the same game neither lists the room nor seats anybody there, even after [RoomContext.List]. The room
 // closes like a room opened by a Lobby, and its code is then free again.
 func PrivateRooms[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
-	if open == nil {
-		open = func(*S, *RoomContext, Labels) error { return nil }
-	}
-	return newHandler(handlerID{Kind: "game.PrivateRooms"}, func(l *handlers[S, *RoomContext]) { l.onPrivateOpen = open })
+	return newHandler(handlerID{Kind: "game.PrivateRooms"}, func(l *handlers[S, *RoomContext]) { l.onPrivateOpen = orAcceptAll(open) })
 }
 
 const (

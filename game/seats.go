@@ -38,7 +38,12 @@ type Seating struct {
 //
 // In a room that has state, a player whose session has ended may return without an invitation. That ends when the player calls "leave",
 // with [RoomContext.Remove], or when the room admits a newcomer who needs the seat. The player who has been absent longest loses it first.
+//
+// Seats panics if f is nil.
 func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
+	if f == nil {
+		panic("game: the function of Seats is nil, so anybody could join: pass one, or remove Seats")
+	}
 	return newHandler(handlerID{Kind: "game.Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f })
 }
 

@@ -7,8 +7,11 @@ import (
 )
 
 // Prize declares the maximum payout of a room with branches in a given state. An [Island] gets the room's state from a bridge and cannot
-// verify it, so it rejects any state whose prize exceeds the limit in the bridge's token.
+// verify it, so it rejects any state whose prize exceeds the limit in the bridge's token. Prize panics if f is nil.
 func Prize[S any](f func(S) int64) game.Handler[S, *game.RoomContext] {
+	if f == nil {
+		panic("crowd: the function of Prize is nil, so an island would pay any prize: pass one, or remove Prize")
+	}
 	return newHook("Prize", "", func(l *typed.Hooks[S, *game.RoomContext]) { l.Prize = f })
 }
 
