@@ -84,6 +84,8 @@ func (c *Client) Start(ctx context.Context, topic, event string, payload any) *P
 
 	switch {
 	case call.err != nil:
+	case c.done == nil:
+		call.err = fmt.Errorf("%w: create the Client with Dial", ErrNotConnected)
 	case c.err != nil:
 		call.err = c.errorAfterClose()
 	case c.isClosing:

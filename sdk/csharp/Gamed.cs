@@ -212,6 +212,7 @@ namespace Gamed {
         string expiredToken;
         long attempt, lastRef, nextDial;
         long lastPoll, graceUntil;
+        long polls; // how often Poll was called; FailUnlessPolled reads it on another thread
         long lastRun = Now;              // see NoteSuspension
         long wokeAt = Now - StallMs;     // when the last gap between two runs ended
         double lastRunClock = WallClock;
@@ -243,6 +244,7 @@ namespace Gamed {
                 call.Answer = answer;
                 if (name == "join" || name == "leave") NoteWish(call, payload != null);
                 calls.Add(call);
+                if (polls == 0) FailUnlessPolled(answer);
                 Flush();
             } catch (GamedException error) {
                 answer.SetException(error);
@@ -328,6 +330,7 @@ namespace Gamed {
         /// <summary>Does what there is to do, and returns at once. Call it in each frame, or every 10 ms. If handlers throw, Poll
         /// finishes its work and then throws the exception, or an AggregateException if there are several.</summary>
         public void Poll() {
+            Interlocked.Increment(ref polls);
             var thrown = RunCallbacks(null);
             NoteSuspension();
             scheduler.Resume();
@@ -338,6 +341,17 @@ namespace Gamed {
             WatchConnection();
             Flush();
             Rethrow(RunCallbacks(thrown));
+        }
+
+        // Timeouts run in Poll, so a task would never end in an app that has not begun to poll, or has stopped after Close. An app that
+        // is only suspended must not get this error. A custom transport may be on a platform without timers.
+        void FailUnlessPolled<T>(TaskCompletionSource<T> task) {
+            if (!(Transport is DotNetTransport)) return;
+            long before = polls;
+            Task.Delay((int)Math.Min(Math.Max(Timeout.TotalMilliseconds, 0), int.MaxValue)).ContinueWith(_ => {
+                if (Interlocked.Read(ref polls) != before) return;
+                task.TrySetException(new GamedException("timeout", "Poll was not called: call it in each frame, or every 10 ms"));
+            }, TaskScheduler.Default);
         }
 
         // Returns thrown with the callbacks' exceptions added. It is null while there are none.
@@ -389,6 +403,7 @@ namespace Gamed {
             if (State == State.Connected) urls.Insert(0, Url(link.Address));
             var request = new AccountRequest { Response = PostAccount(urls, action, tokens), Apply = apply };
             accountRequests.Add(request);
+            if (polls == 0 || HasEnded) FailUnlessPolled(request.Done);
             return request.Done.Task;
         }
 
@@ -397,9 +412,9 @@ namespace Gamed {
                 accountRequests.Remove(request);
                 try {
                     request.Apply(request.Response.GetAwaiter().GetResult());
-                    callbacks.Enqueue(() => request.Done.SetResult(true));
+                    callbacks.Enqueue(() => request.Done.TrySetResult(true));
                 } catch (Exception error) {
-                    callbacks.Enqueue(() => request.Done.SetException(error));
+                    callbacks.Enqueue(() => request.Done.TrySetException(error));
                 }
             }
         }
@@ -630,7 +645,7 @@ namespace Gamed {
             rooms.Clear();
             endedRooms.Clear();
             EndJoins(_ => true, why);
-            foreach (var call in calls) callbacks.Enqueue(() => call.Answer?.SetException(why));
+            foreach (var call in calls) callbacks.Enqueue(() => call.Answer?.TrySetException(why));
             calls.Clear();
             if (state == State.Lost) Raise(Lost, handler => handler(why));
         }
@@ -974,8 +989,8 @@ namespace Gamed {
         }
 
         void Finish(Pending call, GamedException error, Map answer) {
-            if (error != null) callbacks.Enqueue(() => call.Answer?.SetException(error));
-            else callbacks.Enqueue(() => call.Answer?.SetResult(answer));
+            if (error != null) callbacks.Enqueue(() => call.Answer?.TrySetException(error));
+            else callbacks.Enqueue(() => call.Answer?.TrySetResult(answer));
         }
 
         // ---- rooms ----

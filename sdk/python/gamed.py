@@ -140,6 +140,8 @@ class Client:
         self._ready = self._flush_timer = None
 
     async def __aenter__(self):
+        if self._ready or self._has_ended():
+            raise RuntimeError("a client can be entered only once: call gamed.connect again")
         self._ready = asyncio.get_running_loop().create_future()
         self._dial_after(0)
         self._start(self._tick())
@@ -660,6 +662,8 @@ class Client:
     def _prepare(self, topic, event, payload=None, timeout=None):
         if self._has_ended():
             raise GamedError("closed", f"the client has ended: {self._failure}")
+        if not self._ready:  # nothing would send the call, or time it out
+            raise RuntimeError("the client is not connected: use it in `async with gamed.connect(...) as client:`")
         if not isinstance(topic, str) or not isinstance(event, str):  # the server would end the session
             raise GamedError("invalid", "topic and event must be strings")
         body = self._codec.body(topic, event, {} if payload is None else payload)
