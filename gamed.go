@@ -7,6 +7,7 @@
 package gamed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"os"
 	"strings"
 	"time"
+	_ "time/tzdata" // the image has no zone files, and time.LoadLocation must work there as in a game's tests
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
@@ -72,7 +74,8 @@ type Identity struct {
 
 	// IssuedAt is when the token was issued. After "gamed player revoke", only tokens issued later are valid, and the zero value is rejected.
 	IssuedAt time.Time
-	// ExpiresAt is when the token expires. 30 s later, a token with a role can neither call nor log in. The zero value means never.
+	// ExpiresAt is when the token expires. 30 s later it can neither log in nor call, except that a player without a role may finish a game
+	// in progress. It does not apply to the role guest. The zero value means never.
 	ExpiresAt time.Time
 }
 
@@ -126,7 +129,7 @@ func (o Options) checkToken(ctx context.Context, token string) (listener.Identit
 			ExpiresAt: max(identity.ExpiresAt.Unix(), 0)}, protocol.CodeOK, nil
 	}
 	if refusal, ok := errors.AsType[*game.Refusal](err); ok && refusal.Code != protocol.CodeOK {
-		return listener.Identity{}, refusal.Code, refusal
+		return listener.Identity{}, cmp.Or(refusal.Code, protocol.CodeBadToken), refusal
 	}
 	return listener.Identity{}, protocol.CodeBadToken, errBadToken
 }
