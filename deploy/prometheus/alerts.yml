@@ -276,6 +276,30 @@ groups:
           players: 'It depends on the node: a login, a page or a game works at one and not at another.'
           runbook: docs/guides/runbook.md#settingsdiffer
 
+      - alert: MachineClockWrong
+        # As in gamed check: a machine is compared with the median of all machines, and with cluster time unless that is wrong itself.
+        expr: >-
+          abs(gamed_node_clock_skew_seconds - scalar(quantile(0.5, gamed_node_clock_skew_seconds))) > 60
+          or abs(gamed_node_clock_skew_seconds) > 60 unless on () abs(quantile(0.5, gamed_node_clock_skew_seconds)) > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The clock of {{ $labels.instance }} is over a minute from the other clocks'
+          players: 'This node rejects valid tokens, or accepts expired ones. Games keep their time.'
+          runbook: docs/guides/runbook.md#machineclockwrong
+
+      - alert: ClusterTimeWrong
+        expr: >-
+          abs(quantile(0.5, gamed_node_clock_skew_seconds)) > 60
+          and count(abs(gamed_node_clock_skew_seconds - scalar(quantile(0.5, gamed_node_clock_skew_seconds))) <= 60)
+          > count(gamed_node_clock_skew_seconds) / 2
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Cluster time differs from the clocks of most machines by {{ $value | humanizeDuration }}'
+          players: 'What a game does at a time of day, such as a daily reward, comes early or late. Countdowns are right.'
+          runbook: docs/guides/runbook.md#clustertimewrong
+
       - alert: WorkStuck
         expr: max by (instance, node) (gamed_node_pending_work_age_seconds) >= 60
         labels: {severity: page}

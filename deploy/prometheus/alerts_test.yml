@@ -641,6 +641,50 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing",severity!="none"})
         eval_time: 65m
         exp_samples: [{labels: '{alertname="SettingsDiffer"}', value: 1}]
+  - name: "clocks differ by seconds"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="a"}', values: '0x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="b"}', values: '20x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="c"}', values: '-30x90'}
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS{alertstate="firing",severity!="none"})
+        eval_time: 10m
+        exp_samples: []
+  - name: "one machine's clock is wrong"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="a"}', values: '0x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="b"}', values: '-3600x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="c"}', values: '0x90'}
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS{alertstate="firing",severity!="none"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="MachineClockWrong",instance="b"}', value: 1}]
+  - name: "cluster time is wrong"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="a"}', values: '3600x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="b"}', values: '3601x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="c"}', values: '3600x90'}
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS{alertstate="firing",severity!="none"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="ClusterTimeWrong"}', value: 1}]
+  - name: "a wrong clock has become cluster time"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="a"}', values: '0x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="b"}', values: '-3600x90'}
+      - {series: 'gamed_node_clock_skew_seconds{instance="c"}', values: '-3600x90'}
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS{alertstate="firing",severity!="none"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="ClusterTimeWrong"}', value: 1}, {labels: '{alertname="MachineClockWrong",instance="a"}', value: 1}]
   - name: "settings are alike"
     interval: 1m
     input_series:

@@ -1061,7 +1061,7 @@ components:
         kind:
           type: string
           description: for gamed check --ignore; usually absent
-          enum: [certificates, disk, memory, panics, settings, stuck]
+          enum: [certificates, clocks, disk, memory, panics, settings, stuck]
         level:
           type: string
           enum: [well, note, warning, critical]
@@ -1166,6 +1166,9 @@ components:
         boot:
           type: string
           description: differs after each start of the node; hexadecimal
+        clock:
+          $ref: "#/components/schemas/MemberClock"
+          description: absent if the node did not respond, or runs 0.5.0
         degraded:
           type: array
           description: what it reports as wrong, although it may accept players
@@ -1235,6 +1238,16 @@ components:
           type: string
         zone:
           type: string
+    MemberClock:
+      type: object
+      description: MemberClock compares the clock of a node's machine with cluster time.
+      properties:
+        loopback:
+          type: boolean
+          description: only this machine can reach the node, so a wrong clock is only a note
+        skew_ms:
+          type: integer
+          description: how far the machine's time of day is ahead of cluster time
     Message:
       type: object
       description: Message is what a studio's backend sends to a handler of game.OnDeliver or game.OnAsk.
@@ -1679,6 +1692,7 @@ components:
         due:
           type: string
           format: date-time
+          description: in cluster time
         kind:
           type: string
           description: After, AfterPlay, ExpireAfter, SetTickInterval or Close

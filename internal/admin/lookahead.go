@@ -15,6 +15,7 @@ type FindingKind string
 // The values of FindingKind. Other findings have none.
 const (
 	KindCertificates FindingKind = "certificates"
+	KindClocks       FindingKind = "clocks"
 	KindDisk         FindingKind = "disk"
 	KindMemory       FindingKind = "memory"
 	KindPanics       FindingKind = "panics"
@@ -23,7 +24,7 @@ const (
 )
 
 // FindingKinds lists all values of FindingKind.
-var FindingKinds = []FindingKind{KindCertificates, KindDisk, KindMemory, KindPanics, KindSettings, KindStuck}
+var FindingKinds = []FindingKind{KindCertificates, KindClocks, KindDisk, KindMemory, KindPanics, KindSettings, KindStuck}
 
 // IgnoreWarnings turns the warnings of some kinds into notes. Critical findings stay.
 func (v *Verdict) IgnoreWarnings(kinds []FindingKind) {

@@ -109,6 +109,7 @@ type Member struct {
 	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its memory limit in bytes; 0: not known
 	// The values that should match on all nodes, as text: the shared settings, the version and the games.
 	Settings map[string]string `json:"settings,omitempty"`
+	Clock    *MemberClock      `json:"clock,omitempty"` // absent if the node did not respond, or runs 0.5.0
 
 	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see
 	Rooms    []Room    `json:"rooms,omitempty"`    // at most five: those with a delayed count, then the largest

@@ -94,7 +94,7 @@ func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 		}
 	}
 
-	for _, f := range slices.Concat(shared, diagnoseFailoverMemory(members), diagnoseSettings(members)) {
+	for _, f := range slices.Concat(shared, diagnoseFailoverMemory(members), diagnoseSettings(members), diagnoseClocks(members)) {
 		v.add(f)
 	}
 	for _, m := range members {

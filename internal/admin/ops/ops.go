@@ -86,6 +86,7 @@ func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server, 
 	s.listener = l
 	s.opt.Registry.MustRegister(metric.Collector(s.collectMetrics, buildInfo, nodeReady, nodeDegraded, nodeDraining,
 		memberUp, memberStopped, memberAiling, memberSlow, tableID, withoutCopy, underReplicated, settingInfo))
+	s.registerClockMetric()
 }
 
 // Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.

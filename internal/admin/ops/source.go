@@ -52,14 +52,15 @@ type nodeStats struct {
 	Calls, Failed, Pushes, Memory   uint64
 	LatencyMS                       float64
 	Links, Detours                  []string
-	Findings                        []admin.Finding   // only if statsRequest.WithHealth is set
-	Rooms                           []admin.Room      // only with WithHealth
-	Settings                        map[string]string // only with WithHealth
-	MemoryCapacity                  uint64            // only with WithHealth
-	IsEmpty                         bool              // only with WithHealth; the node has finished draining and has no connections
-	IsNotReady                      bool              // only with WithHealth
-	Degraded                        []string          // only with WithHealth
-	failure                         string            // why the node did not respond
+	Findings                        []admin.Finding    // only if statsRequest.WithHealth is set
+	Rooms                           []admin.Room       // only with WithHealth
+	Settings                        map[string]string  // only with WithHealth
+	MemoryCapacity                  uint64             // only with WithHealth
+	IsEmpty                         bool               // only with WithHealth; the node has finished draining and has no connections
+	IsNotReady                      bool               // only with WithHealth
+	Degraded                        []string           // only with WithHealth
+	Clock                           *admin.MemberClock // only with WithHealth
+	failure                         string             // why the node did not respond
 }
 
 // collectMemberStats asks all nodes that are not dead for their statistics, concurrently.
@@ -108,6 +109,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		out[i].Degraded = st.Degraded
 		out[i].IsEmpty = st.IsEmpty
 		out[i].Settings = st.Settings
+		out[i].Clock = st.Clock
 		out[i].Memory = st.Memory
 		out[i].MemoryCapacity = st.MemoryCapacity
 		out[i].IsAsked = m.Node == s.router.Self()
@@ -317,6 +319,7 @@ func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, err
 		stats.Findings = s.diagnoseThisNode(reasons)
 		stats.Rooms = s.largestOrLongestWaitingRooms()
 		stats.Settings = s.opt.Settings()
+		stats.Clock = s.describeClock()
 		stats.MemoryCapacity = s.opt.Memory.Limit()
 		stats.IsEmpty = s.opt.Draining() && s.cluster.IsDrainComplete() && stats.Connections == 0
 	}

@@ -26,6 +26,7 @@ data waiting.
 
 It also gives these warnings, which --ignore turns into notes:
   certificates   a certificate that expires within 30 days
+  clocks         a machine's clock that is over a minute from the others, or from cluster time
   disk           a data directory whose disk is nearly full
   memory         a node that could not take its share if another one stopped
   panics         a game's handler that keeps panicking, has exceeded a limit, or has killed a node
@@ -39,13 +40,13 @@ Lines with a dot are notes, such as repaired entities or rejected unknown nodes.
 	}
 
 	names := cmd.Flags().StringSlice("ignore", nil,
-		"show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings, stuck")
+		"show warnings of these `KINDS` as notes: certificates, clocks, disk, memory, panics, settings, stuck")
 	showsLimits := cmd.Flags().Bool("limits", false, "also print the node's limits, and how much of each is used")
 	var ignored []admin.FindingKind
 	cmdkit.AddPreRunCheck(cmd, func() error {
 		for _, name := range *names {
 			if !slices.Contains(admin.FindingKinds, admin.FindingKind(name)) {
-				return cmdkit.UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory, panics, settings or stuck", name))
+				return cmdkit.UsageError(fmt.Errorf("--ignore %q: want certificates, clocks, disk, memory, panics, settings or stuck", name))
 			}
 			ignored = append(ignored, admin.FindingKind(name))
 		}
