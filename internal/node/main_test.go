@@ -66,7 +66,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	}
 
 	log = teeErrors{Handler: log, errors: slog.NewTextHandler(diskChecker{t: t}, nil)}
-	n, err := New(Options{Config: cfg, Games: catalog.Of(games.With(monitorGame(), vigil(), gifts())...), Version: "test",
+	n, err := New(Options{Config: cfg, Games: catalog.Of(games.With(monitorGame(), vigil(), gifts(), alarmClock())...), Version: "test",
 		Log: slog.New(log).With("node", name)})
 	if err != nil {
 		t.Fatal(err)
