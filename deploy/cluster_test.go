@@ -237,7 +237,7 @@ func (s *stack) testMetrics(t *testing.T) {
 		}
 
 		for _, name := range names {
-			if name == "gamed_node_certificate_not_after_seconds" { // only nodes with certificates have it; see TestComposeSecure
+			if strings.HasPrefix(name, "gamed_node_certificate_") { // only nodes with certificates have these; see TestComposeSecure
 				continue
 			}
 			// The metrics of games appear with their first use, and those of backups are not a node's.

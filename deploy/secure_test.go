@@ -330,8 +330,9 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 	for n := range 3 {
 		page := "http://" + s.admin[n] + "/metrics"
 		if status, body := ask(http.MethodGet, page, bearer); status != http.StatusOK ||
-			!strings.Contains(body, `gamed_node_certificate_not_after_seconds{what="mesh_ca"}`) {
-			t.Errorf("GET %s = %d, want 200 with the expiry time of the mesh CA", page, status)
+			!strings.Contains(body, `gamed_node_certificate_not_after_seconds{what="mesh_ca"}`) ||
+			!strings.Contains(body, `gamed_node_certificate_renew_by_seconds{what="mesh_ca"}`) {
+			t.Errorf("GET %s = %d, want 200 with the expiry and renewal times of the mesh CA", page, status)
 		}
 		if status, _ := ask(http.MethodGet, page, ""); status != http.StatusUnauthorized {
 			t.Errorf("GET %s without a token = %d, want 401", page, status)

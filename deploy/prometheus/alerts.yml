@@ -342,11 +342,12 @@ groups:
           runbook: docs/guides/runbook.md#strangersatthecluster
 
       - alert: CertificateEnds
-        expr: gamed_node_certificate_not_after_seconds - time() < 30 * 24 * 3600
+        # A short-lived certificate is always within 30 days of its end. A node that reports no renew_by gets the 30 days.
+        expr: gamed_node_certificate_not_after_seconds - time() < 30 * 24 * 3600 unless gamed_node_certificate_renew_by_seconds > time()
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: 'The {{ $labels.what }} of {{ $labels.instance }} ends in less than 30 days'
+          summary: 'The {{ $labels.what }} of {{ $labels.instance }} was not renewed, and expires in {{ $value | humanizeDuration }}'
           players: 'Nothing yet. When the certificate has expired, nobody can connect.'
           runbook: docs/guides/runbook.md#certificateends
 
@@ -356,5 +357,5 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }} cannot use its newest {{ $labels.what }}'
-          players: 'Nothing yet. The node may fail at its next restart, or when it needs a new link or a new key.'
+          players: 'Nothing yet. The node may fail at its next restart, or when it needs a new link or a new key. With a certificate for other names, nobody can connect.'
           runbook: docs/guides/runbook.md#secretunusable

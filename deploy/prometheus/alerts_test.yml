@@ -467,6 +467,21 @@ tests:
         eval_time: 90m
         exp_samples:
           - {labels: '{alertname="CertificateEnds"}', value: 1}
+  - name: "CertificateEnds waits until the renewal of a short-lived certificate is overdue"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x200'}
+      - {series: 'gamed_node_certificate_not_after_seconds{instance="a",what="players_certificate"}', values: '136800x200'}
+      - {series: 'gamed_node_certificate_renew_by_seconds{instance="a",what="players_certificate"}', values: '7200x200'}
+      - {series: 'kube_cronjob_created{cronjob="gamed-backup"}', values: '0x200'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{severity!="none"})
+        eval_time: 119m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing",severity!="none"})
+        eval_time: 190m
+        exp_samples:
+          - {labels: '{alertname="CertificateEnds"}', value: 1}
   - name: "a rolling upgrade: each scrape meets another table"
     interval: 5s
     input_series:

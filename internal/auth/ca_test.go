@@ -100,7 +100,7 @@ func TestCA_MutualAuthentication(t *testing.T) {
 	if err := shake(a.MutualConfig(pool), b.MutualConfig(otherPool), "gamed-1"); err == nil {
 		t.Error("handshake succeeded although the client does not trust the CA, want an error")
 	}
-	if life := time.Until(a.NotAfter()); life > time.Hour {
+	if life := time.Until(a.Expiry().NotAfter); life > time.Hour {
 		t.Errorf("certificate lifetime = %v, want at most the CA's 1h", life)
 	}
 

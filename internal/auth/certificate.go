@@ -34,7 +34,7 @@ func LoadCertificate(certFile, keyFile, name string) (*Certificate, error) {
 	return c, c.Reload()
 }
 
-// Reload reads the files again. After an error the old certificate stays in use.
+// Reload reads the files again. After an error the old certificate stays in use. It refuses to replace a certificate with an expired one.
 func (c *Certificate) Reload() error {
 	chain, err := textfile.Read(c.certFile, maxBundleBytes)
 	if err != nil {
@@ -58,6 +58,12 @@ func (c *Certificate) Reload() error {
 			c.name)
 	}
 
+	// The first load accepts it, so that the node starts, reports the expiry, and reloads the renewed file.
+	old := c.current.Load()
+	if isReplacement := old != nil && !old.Leaf.Equal(pair.Leaf); isReplacement && time.Now().After(pair.Leaf.NotAfter) {
+		return fmt.Errorf("certificate %s expired on %s: install a current one", c.certFile, pair.Leaf.NotAfter.Format(time.DateOnly))
+	}
+
 	c.current.Store(&pair)
 	return nil
 }
@@ -65,9 +71,10 @@ func (c *Certificate) Reload() error {
 // Leaf returns the certificate in use, without its intermediates.
 func (c *Certificate) Leaf() *x509.Certificate { return c.current.Load().Leaf }
 
-// NotAfter returns when the certificate or one of its intermediates expires, whichever comes first.
-func (c *Certificate) NotAfter() time.Time {
-	return slices.MinFunc(c.parseChain(), func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+// Expiry returns the expiry of the certificate and its intermediates.
+func (c *Certificate) Expiry() Expiry {
+	chain := c.parseChain()
+	return expiryOf(chain[0], chain[1:]...)
 }
 
 // parseChain returns the certificate and its intermediates.

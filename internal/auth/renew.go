@@ -14,6 +14,14 @@ import (
 // NotAfter returns when the CA expires. No certificate that it signs lasts longer.
 func (a *CA) NotAfter() time.Time { return a.cert.NotAfter }
 
+// CanImprove reports whether a certificate that the CA signs now would be valid, and better than an old one. None outlasts the CA.
+func (a *CA) CanImprove(old *x509.Certificate, now time.Time) bool {
+	if now.Before(a.cert.NotBefore) || now.After(a.cert.NotAfter) {
+		return false
+	}
+	return old.NotAfter.Before(a.cert.NotAfter) || now.Before(old.NotBefore)
+}
+
 // Renew creates a certificate with the names and uses of an old one. It has a new key and a new serial number.
 func (a *CA) Renew(old *x509.Certificate, validFor time.Duration) (Pair, error) {
 	return a.issueCertificate(&x509.Certificate{Subject: old.Subject, DNSNames: old.DNSNames, IPAddresses: old.IPAddresses,

@@ -12,7 +12,6 @@ import (
 	"math/big"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"gamed/internal/config/textfile"
 )
@@ -147,9 +146,9 @@ func VerifyNodeChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 // Pool returns the CAs in use.
 func (r *Roots) Pool() *x509.CertPool { return r.current.Load().pool }
 
-// NotAfter returns the expiry of the CA that signed this node's certificate. If several CAs did, or none, it returns the latest expiry
+// Expiry returns the expiry of the CA that signed this node's certificate. If several CAs did, or none, it returns the latest expiry
 // among the candidates.
-func (r *Roots) NotAfter() time.Time {
+func (r *Roots) Expiry() Expiry {
 	cas := r.current.Load().cas
 	if r.own != nil {
 		chain := r.own.parseChain()
@@ -160,7 +159,7 @@ func (r *Roots) NotAfter() time.Time {
 			cas = signers
 		}
 	}
-	return slices.MaxFunc(cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+	return expiryOf(slices.MaxFunc(cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }))
 }
 
 // Fingerprint returns a short hash of the CAs' keys and of what they have revoked. Their order in the file does not matter.

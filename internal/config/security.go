@@ -69,16 +69,31 @@ var domainName = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62}\.)*[a-z][a-z0-9-]
 func checkDomain(c *Config) error {
 	switch {
 	case c.Domain == "":
+		return nil
 	case !domainName.MatchString(c.Domain):
-		return settingErrorf("domain", "%q: want a name in lower case such as play.example.com, without https:// and without a port", c.Domain)
+		return CheckDomainName(c.Domain)
 	case c.TLSCert != "":
 		return settingErrorf("domain", "gets a certificate automatically: omit either it or --tls-cert")
 	case len(c.Join) > 0 || c.Expect > 1:
 		return settingErrorf("domain", "is for a single node: give a cluster --tls-cert, or terminate TLS at its load balancer")
 	case c.DataDir == "":
 		return settingErrorf("domain", "needs --data-dir DIR to store the certificate: an authority issues only a few each week")
-	case !strings.HasPrefix(c.ACMEDirectory, "https://"):
-		return settingErrorf("acme-directory", "%q: want the https:// address of an ACME directory", c.ACMEDirectory)
+	}
+	return CheckACMEDirectory(c.ACMEDirectory)
+}
+
+// CheckDomainName returns an [*Error] unless the text is a valid value of --domain.
+func CheckDomainName(name string) error {
+	if !domainName.MatchString(name) {
+		return settingErrorf("domain", "%q: want a name in lower case such as play.example.com, without https:// and without a port", name)
+	}
+	return nil
+}
+
+// CheckACMEDirectory returns an [*Error] unless the text is a valid value of --acme-directory.
+func CheckACMEDirectory(url string) error {
+	if !strings.HasPrefix(url, "https://") {
+		return settingErrorf("acme-directory", "%q: want the https:// address of an ACME directory", url)
 	}
 	return nil
 }

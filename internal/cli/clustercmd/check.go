@@ -25,7 +25,7 @@ counting answers. Then it shows the largest rooms. --limits adds the limits of t
 data waiting.
 
 It also gives these warnings, which --ignore turns into notes:
-  certificates   a certificate that expires within 30 days
+  certificates   a certificate whose renewal is overdue, or that is for other names than the last one
   clocks         a machine's clock that is over a minute from the others, or from cluster time
   disk           a data directory whose disk is nearly full
   memory         a node that could not take its share if another one stopped

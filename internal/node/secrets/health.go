@@ -8,23 +8,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/admin"
-	"gamed/internal/node/secrets/acme"
+	"gamed/internal/auth"
 )
 
-// This file checks whether the secrets are valid now, and will still be valid after a restart and in a month.
+// This file checks whether the secrets are valid now and after a restart, and whether a renewal is overdue.
+
+// DomainAdvice says what to check when there is no certificate for --domain.
+const DomainAdvice = "The name in --domain must resolve to this machine, and its port 443 must lead to --listen, " +
+	"without a proxy that terminates TLS."
 
 // certificate is a certificate in use, which may be replaced at any time.
 type certificate struct {
-	name     string
-	notAfter func() time.Time
+	name   string
+	expiry func() auth.Expiry
 }
-
-// renewalPeriod is how long before it expires gamed check reports a certificate. The alert CertificateEnds uses the same period.
-const renewalPeriod = 30 * 24 * time.Hour
 
 // Findings returns the problems with the secrets that gamed check reports.
 func (s *Set) Findings() []admin.Finding {
-	findings := s.diagnoseCertificates(time.Now())
+	findings := append(s.diagnoseCertificates(time.Now()), s.diagnoseNames()...)
 	if err := s.verifyMeshCertificate(); err != nil {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Kind: admin.KindCertificates,
 			Text: "no new link to another node can be made with its mesh certificate: " + err.Error(),
@@ -40,9 +41,9 @@ func (s *Set) Findings() []admin.Finding {
 		}
 	}
 
-	if s.domain != nil && s.domain.IsFailing() {
+	if s.domain != nil && s.domain.LastFailure() != "" {
 		findings = append(findings, admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates,
-			Text: "cannot get, renew or store the certificate for --domain", Todo: "Its log has the error. " + acme.Advice})
+			Text: "cannot get, renew or store the certificate for --domain", Todo: "Its log has the error. " + DomainAdvice})
 	}
 	if s.tokens != nil && s.tokens.ServiceError() != nil {
 		findings = append(findings, admin.Finding{Level: admin.Warning, Text: "cannot fetch the keys of the login service",
@@ -51,22 +52,24 @@ func (s *Set) Findings() []admin.Finding {
 	return findings
 }
 
-// diagnoseCertificates reports certificates that expire soon. Open connections outlive a certificate, so nothing else shows that it has
-// expired.
+// diagnoseCertificates reports certificates whose renewal is overdue. Open connections outlive a certificate, so nothing else shows that
+// it has expired.
 func (s *Set) diagnoseCertificates(now time.Time) (findings []admin.Finding) {
 	for _, c := range s.certificates {
+		expiry := c.expiry()
+		if now.Before(expiry.Overdue) {
+			continue
+		}
+
 		name := strings.ReplaceAll(c.name, "_", " ")
-		end := c.notAfter()
-		f := admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates, Text: fmt.Sprintf("its %s "+
-			"expires on %s", name, formatDate(end)),
-			Todo: "Replace its file (gamed certs renew); the node reloads it automatically."}
-		if now.After(end) {
+		end := formatDate(expiry.NotAfter)
+		f := admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates, Text: fmt.Sprintf("its %s expires on %s", name, end),
+			Todo: "Run ./cluster.sh renew or gamed certs renew. If another CA has issued it, install a new one from that CA."}
+		if now.After(expiry.NotAfter) {
 			f.Level = admin.Critical
-			f.Text = fmt.Sprintf("its %s expired on %s, so no new connection can be made", name, formatDate(end))
+			f.Text = fmt.Sprintf("its %s expired on %s, so no new connection can be made", name, end)
 		}
-		if end.Sub(now) < renewalPeriod {
-			findings = append(findings, f)
-		}
+		findings = append(findings, f)
 	}
 	return findings
 }
@@ -80,7 +83,7 @@ func (s *Set) verifyMeshCertificate() error {
 	}
 
 	now := time.Now()
-	if now.After(s.meshCertificate.NotAfter()) || now.After(s.meshRoots.NotAfter()) {
+	if now.After(s.meshCertificate.Expiry().NotAfter) || now.After(s.meshRoots.Expiry().NotAfter) {
 		return nil
 	}
 	return s.meshRoots.VerifyOwn()
@@ -122,13 +125,19 @@ func (s *Set) Fingerprints() map[string]string {
 var (
 	certificateEnd = prometheus.NewDesc("gamed_node_certificate_not_after_seconds",
 		"When the certificate in use expires, in seconds since 1970.", []string{"what"}, nil)
+	certificateOverdue = prometheus.NewDesc("gamed_node_certificate_renew_by_seconds",
+		"When the renewal of the certificate in use becomes overdue, in seconds since 1970: a quarter of its lifetime before it expires, "+
+			"and at most 30 days.", []string{"what"}, nil)
 	secretUnusable = prometheus.NewDesc("gamed_node_secret_unusable",
-		"1 while the newest version of a key, certificate or token file cannot be loaded or used.", []string{"what"}, nil)
+		"1 while the newest version of a key, certificate or token file cannot be loaded or used, or is a players' certificate "+
+			"for other names than the last.", []string{"what"}, nil)
 )
 
 func (s *Set) collectMetrics(ch chan<- prometheus.Metric) {
 	for _, c := range s.certificates {
-		ch <- prometheus.MustNewConstMetric(certificateEnd, prometheus.GaugeValue, float64(c.notAfter().Unix()), c.name)
+		expiry := c.expiry()
+		ch <- prometheus.MustNewConstMetric(certificateEnd, prometheus.GaugeValue, float64(expiry.NotAfter.Unix()), c.name)
+		ch <- prometheus.MustNewConstMetric(certificateOverdue, prometheus.GaugeValue, float64(expiry.Overdue.Unix()), c.name)
 	}
 
 	report := func(name string, isUnusable bool) {
@@ -141,10 +150,11 @@ func (s *Set) collectMetrics(ch chan<- prometheus.Metric) {
 
 	for _, f := range s.files {
 		isRefusedByPeers := f.name == meshCertificateName && s.verifyMeshCertificate() != nil
-		report(f.name, f.isRejected.Load() || isRefusedByPeers)
+		isRefusedByPlayers := f.name == playersCertificateName && s.displaced.Load() != nil
+		report(f.name, f.isRejected.Load() || isRefusedByPeers || isRefusedByPlayers)
 	}
 	if s.domain != nil {
-		report("players_certificate", s.domain.IsFailing())
+		report(playersCertificateName, s.domain.LastFailure() != "")
 	}
 	report("auth_jwks", s.keysURL != "" && s.tokens.ServiceError() != nil)
 }

@@ -21,16 +21,24 @@ import (
 	"gamed/internal/testkit"
 )
 
-func TestHealth_ReportsExpiringCertificate(t *testing.T) {
-	end := time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
-	s := &Set{certificates: []certificate{{name: "mesh_certificate", notAfter: func() time.Time { return end }}}}
-	if got := s.diagnoseCertificates(end.AddDate(0, 0, -31)); len(got) != 0 {
-		t.Errorf("findings 31 days before expiry = %v, want none", got)
-	}
-
-	for days, want := range map[int]admin.Level{-29: admin.Warning, 1: admin.Critical} {
-		if got := s.diagnoseCertificates(end.AddDate(0, 0, days)); len(got) != 1 || got[0].Level != want {
-			t.Errorf("findings %d days after expiry = %v, want one of level %v", days, got, want)
+func TestHealth_WarningFollowsLifetime(t *testing.T) {
+	ca := []*issued{issue(t, nil, 400)}
+	for _, tc := range []struct {
+		age, left int // in days
+		want      admin.Level
+	}{
+		{age: 4, left: 2, want: admin.Healthy}, {age: 5, left: 1, want: admin.Warning},
+		{age: 33, left: 12, want: admin.Healthy}, {age: 34, left: 11, want: admin.Warning},
+		{age: 334, left: 31, want: admin.Healthy}, {age: 336, left: 29, want: admin.Warning},
+		{age: 7, left: -1, want: admin.Critical},
+	} {
+		s := load(t, ca, ca, []*issued{issueFor(t, ca[0], -tc.age, tc.left, "a")})
+		got := admin.Healthy
+		for _, f := range s.Findings() {
+			got = f.Level
+		}
+		if got != tc.want || s.wouldAlert(t) != (tc.want != admin.Healthy) {
+			t.Errorf("%+v: level = %v, alert = %t", tc, got, s.wouldAlert(t))
 		}
 	}
 }
@@ -44,11 +52,16 @@ type issued struct {
 // issue returns a certificate that is valid for 500 days, up to lastDay from now. Without a signer it signs itself.
 func issue(t *testing.T, signer *issued, lastDay int) *issued {
 	t.Helper()
+	return issueFor(t, signer, lastDay-500, lastDay, "a")
+}
+
+func issueFor(t *testing.T, signer *issued, firstDay, lastDay int, names ...string) *issued {
+	t.Helper()
 	public, key, err := ed25519.GenerateKey(nil)
 	testkit.Must(t, err)
 
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: rand.Text()}, DNSNames: []string{"a"}, IsCA: true,
-		BasicConstraintsValid: true, NotBefore: time.Now().AddDate(0, 0, lastDay-500), NotAfter: time.Now().AddDate(0, 0, lastDay)}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: rand.Text()}, DNSNames: names, IsCA: true,
+		BasicConstraintsValid: true, NotBefore: time.Now().AddDate(0, 0, firstDay), NotAfter: time.Now().AddDate(0, 0, lastDay)}
 	if signer == nil {
 		signer = &issued{template, key}
 	}
@@ -105,8 +118,8 @@ func (l loaded) wouldAlert(t *testing.T) (fires bool) {
 	for _, family := range families {
 		for _, m := range family.GetMetric() {
 			switch value := m.GetGauge().GetValue(); family.GetName() {
-			case "gamed_node_certificate_not_after_seconds":
-				fires = fires || time.Until(time.Unix(int64(value), 0)) < renewalPeriod
+			case "gamed_node_certificate_renew_by_seconds":
+				fires = fires || time.Now().After(time.Unix(int64(value), 0))
 			case "gamed_node_secret_unusable":
 				fires = fires || value == 1
 			}

@@ -4,6 +4,7 @@ package secrets
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -53,6 +54,8 @@ type Set struct {
 	meshRoots                           *auth.Roots
 	domain                              *acme.Manager // nil without --domain
 
+	displaced atomic.Pointer[x509.Certificate] // the players' certificate that one for other names has replaced; usually nil
+
 	reads        *prometheus.CounterVec
 	certificates []certificate // only Load appends to certificates and to files
 
@@ -71,8 +74,8 @@ type secretFile struct {
 
 const meshCertificateName = "mesh_certificate"
 
-// pollInterval is how often the node checks whether a file has changed.
-const pollInterval = 5 * time.Second
+// PollInterval is how often the node checks whether a file has changed.
+const PollInterval = 5 * time.Second
 
 // Load reads the files that the configuration names. It rejects a mesh certificate that is not for this node's name.
 func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set, error) {
@@ -106,7 +109,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	if s.tokens != nil {
 		s.Authenticate = s.checkPlayerToken
 	}
-	return s, reg.Register(metric.Collector(s.collectMetrics, certificateEnd, secretUnusable))
+	return s, reg.Register(metric.Collector(s.collectMetrics, certificateEnd, certificateOverdue, secretUnusable))
 }
 
 // registerReloadOnChange remembers a secret, so that reload is called again when one of the files changes.
@@ -118,8 +121,8 @@ func (s *Set) registerReloadOnChange(name string, reload func() error, paths ...
 }
 
 // registerCertificateReload is registerReloadOnChange for a certificate, whose expiry is monitored too.
-func (s *Set) registerCertificateReload(name string, reload func() error, notAfter func() time.Time, paths ...string) {
-	s.certificates = append(s.certificates, certificate{name: name, notAfter: notAfter})
+func (s *Set) registerCertificateReload(name string, reload func() error, expiry func() auth.Expiry, paths ...string) {
+	s.certificates = append(s.certificates, certificate{name: name, expiry: expiry})
 	s.registerReloadOnChange(name, reload, paths...)
 }
 
@@ -184,14 +187,14 @@ func (s *Set) loadPlayerPortTLS(cfg *config.Config) error {
 	if err == nil {
 		s.playersCertificate = c
 		s.PlayersTLS = c.ServerConfig()
-		s.registerCertificateReload("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
+		s.registerCertificateReload(playersCertificateName, s.reloadPlayersCertificate, c.Expiry, cfg.TLSCert, cfg.TLSKey)
 	}
 	return err
 }
 
 func (s *Set) loadDomainTLS(cfg *config.Config) (err error) {
 	dir := filepath.Join(cfg.DataDir, "acme")
-	s.domain, err = acme.New(acme.Options{Domain: cfg.Domain, DirectoryURL: cfg.ACMEDirectory, Dir: dir, Log: s.log})
+	s.domain, err = acme.New(acme.Options{Domain: cfg.Domain, DirectoryURL: cfg.ACMEDirectory, Dir: dir, Advice: DomainAdvice, Log: s.log})
 	if err == nil {
 		s.PlayersTLS = s.domain.ServerConfig()
 	}
@@ -214,14 +217,14 @@ func (s *Set) loadMeshTLS(cfg *config.Config) error {
 	s.Mesh = func() *tls.Config { return c.MutualConfig(roots) }
 
 	// The certificate is reloaded before the CA file, because a new CA file is rejected unless it verifies the certificate in use.
-	s.registerCertificateReload(meshCertificateName, c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
+	s.registerCertificateReload(meshCertificateName, c.Reload, c.Expiry, cfg.MeshCert, cfg.MeshKey)
 	s.registerCertificateReload("mesh_ca", func() error {
 		err := roots.Reload()
 		if err == nil {
 			s.OnRoots()
 		}
 		return err
-	}, roots.NotAfter, cfg.MeshCA)
+	}, roots.Expiry, cfg.MeshCA)
 	return nil
 }
 
@@ -307,7 +310,7 @@ func (s *Set) Watch(ctx context.Context) {
 	if len(s.files) == 0 {
 		return
 	}
-	for range wait.Ticks(ctx, pollInterval) {
+	for range wait.Ticks(ctx, PollInterval) {
 		_ = s.reloadFiles(false) // the error has been logged and counted
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
 
+	"gamed/internal/auth"
 	"gamed/internal/base/retry"
 	"gamed/internal/base/wait"
 	"gamed/internal/config"
@@ -41,24 +42,32 @@ const (
 	maxRetryPause   = time.Hour
 )
 
-// Advice says what to check when there is no certificate.
-const Advice = "The name in --domain must resolve to this machine, and its port 443 must lead to --listen, " +
-	"without a proxy that terminates TLS."
-
 // Options configures a Manager.
 type Options struct {
 	Domain       string
 	DirectoryURL string // the CA's ACME directory
 	Dir          string // stores the account's key and the certificate
+	Advice       string // what to check when an order fails
 	Log          *slog.Logger
 }
 
 // Manager obtains and renews the certificate of one domain. Its methods may be called from any goroutine.
 type Manager struct {
 	opt         Options
-	certificate atomic.Pointer[tls.Certificate] // nil until there is one
-	isFailing   atomic.Bool
+	certificate atomic.Pointer[certificate] // nil until there is one
+	lastFailure atomic.Value                // a string; "" after a success
 	solver      alpnSolver
+}
+
+type certificate struct {
+	tls.Certificate
+
+	keyAndChain []byte // the same in PEM form
+}
+
+func parseCertificate(keyAndChain []byte) (*certificate, error) {
+	parsed, err := tls.X509KeyPair(keyAndChain, keyAndChain)
+	return &certificate{Certificate: parsed, keyAndChain: keyAndChain}, err
 }
 
 // New loads the certificate cached by an earlier run, if there is one. It fails if the directory cannot be created.
@@ -67,13 +76,21 @@ func New(opt Options) (*Manager, error) {
 	opt.Dir = filepath.Join(opt.Dir, fmt.Sprintf("%x", authority[:6])) // per CA: a staging certificate must not serve production
 	m := &Manager{opt: opt}
 
-	stored, err := tls.LoadX509KeyPair(m.certificatePath(), m.certificatePath())
+	stored, err := m.readStored()
 	if err == nil {
-		m.certificate.Store(&stored)
+		m.certificate.Store(stored)
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		opt.Log.Warn("the stored certificate cannot be read, so the node gets a new one", "file", m.certificatePath(), "err", err)
+		opt.Log.Warn("the stored certificate cannot be read, so a new one is ordered", "file", m.certificatePath(), "err", err)
 	}
 	return m, os.MkdirAll(opt.Dir, 0o700)
+}
+
+func (m *Manager) readStored() (*certificate, error) {
+	text, err := os.ReadFile(m.certificatePath())
+	if err != nil {
+		return nil, err
+	}
+	return parseCertificate(text)
 }
 
 func (m *Manager) certificatePath() string { return filepath.Join(m.opt.Dir, m.opt.Domain+".pem") }
@@ -84,8 +101,24 @@ func (m *Manager) HasCertificate() bool {
 	return c != nil && time.Now().Before(c.Leaf.NotAfter)
 }
 
-// IsFailing reports whether the last order has failed. The log has the reason.
-func (m *Manager) IsFailing() bool { return m.isFailing.Load() }
+// KeyAndChain returns the newest certificate with its key and its chain in PEM form, or nil. The caller must not change it.
+func (m *Manager) KeyAndChain() []byte {
+	if c := m.certificate.Load(); c != nil {
+		return c.keyAndChain
+	}
+	return nil
+}
+
+// LastFailure returns why the last order has failed, or "" if it has not.
+func (m *Manager) LastFailure() string {
+	reason, _ := m.lastFailure.Load().(string) // nil before the first order
+	return reason
+}
+
+// ChallengeConfig returns the settings for a port that completes only the CA's handshakes.
+func (m *Manager) ChallengeConfig() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: m.solver.selectConfig}
+}
 
 // ServerConfig returns the settings for the player port.
 func (m *Manager) ServerConfig() *tls.Config {
@@ -94,7 +127,7 @@ func (m *Manager) ServerConfig() *tls.Config {
 		GetConfigForClient: m.solver.selectConfig,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if c := m.certificate.Load(); c != nil {
-				return c, nil
+				return &c.Certificate, nil
 			}
 			return nil, errors.New("the node has no certificate for --domain yet")
 		},
@@ -110,12 +143,12 @@ func (m *Manager) Run(ctx context.Context) {
 			continue
 		}
 
-		err := m.orderCertificate(ctx)
-		m.isFailing.Store(err != nil)
-		if err != nil && ctx.Err() == nil {
-			m.opt.Log.Error("cannot get a certificate. "+Advice, "domain", m.opt.Domain, "retry_in", retryPause,
-				"err", config.Redact(err.Error(), m.opt.DirectoryURL))
+		failure := ""
+		if err := m.orderCertificate(ctx); err != nil && ctx.Err() == nil {
+			failure = config.Redact(err.Error(), m.opt.DirectoryURL)
+			m.opt.Log.Error("cannot get a certificate. "+m.opt.Advice, "domain", m.opt.Domain, "retry_in", retryPause, "err", failure)
 		}
+		m.lastFailure.Store(failure)
 
 		if m.timeUntilRenewal() > 0 {
 			retryPause = firstRetryPause
@@ -132,7 +165,7 @@ func (m *Manager) timeUntilRenewal() time.Duration {
 	if c == nil {
 		return 0
 	}
-	return time.Until(c.Leaf.NotAfter) - c.Leaf.NotAfter.Sub(c.Leaf.NotBefore)/3
+	return time.Until(auth.RenewalDue(c.Leaf))
 }
 
 func (m *Manager) orderCertificate(ctx context.Context) error {
@@ -171,13 +204,13 @@ func (m *Manager) orderCertificate(ctx context.Context) error {
 // installCertificate stores the key and the chain in one file, so that a crash cannot separate them. It serves them even if the disk is
 // full.
 func (m *Manager) installCertificate(keyAndChain []byte) error {
-	c, err := tls.X509KeyPair(keyAndChain, keyAndChain)
+	c, err := parseCertificate(keyAndChain)
 	if err != nil {
 		return err
 	}
 
 	err = writeSecret(m.certificatePath(), keyAndChain)
-	m.certificate.Store(&c)
+	m.certificate.Store(c)
 	m.opt.Log.Info("got a certificate", "domain", m.opt.Domain, "not_after", c.Leaf.NotAfter)
 	return err
 }
