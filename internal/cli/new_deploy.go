@@ -3,7 +3,9 @@ package cli
 import (
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -12,6 +14,9 @@ var deployFiles = []string{
 	"Dockerfile", ".dockerignore", "compose.yaml", ".env.example", "cluster.sh", "deploy/compose", "deploy/grafana",
 	"deploy/prometheus/prometheus.yml", "deploy/prometheus/alerts.yml",
 }
+
+// ignoredSecrets begins the last part of gamed's .gitignore, which a new module gets too.
+const ignoredSecrets = "# Secrets and backups"
 
 // deployEdit is a text that differs between gamed's own file and that of a new module.
 type deployEdit struct{ file, old, replacement string }
@@ -55,8 +60,49 @@ func addDeployFiles(checkout fs.FS, name string, files map[string]string) error 
 		files[edit.file] = strings.ReplaceAll(files[edit.file], edit.old, edit.replacement)
 	}
 
-	files[".gitignore"] += "/.env\n/secrets/\n/backups/\ngamed-show/\n*.gamed\n*.tar\n/.cluster*.lock\n"
+	ignored, err := fs.ReadFile(checkout, ".gitignore")
+	if err != nil {
+		return err
+	}
+	_, secrets, found := strings.Cut(string(ignored), ignoredSecrets)
+	if !found {
+		return fmt.Errorf(".gitignore does not contain %q, so the source is of another gamed version than this program", ignoredSecrets)
+	}
+	files[".gitignore"] += ignoredSecrets + secrets
 	return nil
+}
+
+// findStaleDeployFiles returns the files of a module that lack a line which gamed new would write today. Lines that the studio has added
+// do not count. Of a module without compose.yaml, only the files that it has are compared.
+func findStaleDeployFiles(checkout, module fs.FS, name string) (stale []string, _ error) {
+	current := fileSet{}
+	if err := addDeployFiles(checkout, name, current); err != nil {
+		return nil, err
+	}
+
+	_, noCompose := fs.Stat(module, "compose.yaml")
+	for _, file := range slices.Sorted(maps.Keys(current)) {
+		text, missing := fs.ReadFile(module, file)
+		if missing != nil && noCompose != nil {
+			continue
+		}
+
+		lines := trimmedLines(string(text))
+		if slices.ContainsFunc(trimmedLines(current[file]), func(line string) bool { return !slices.Contains(lines, line) }) {
+			stale = append(stale, file)
+		}
+	}
+	return stale, nil
+}
+
+// trimmedLines returns the lines of a text that are not empty, without white space at both ends.
+func trimmedLines(text string) (lines []string) {
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines
 }
 
 // newFileMode returns the mode of a file in a new module.

@@ -21,7 +21,8 @@ func newUpdate(e *Env) *cobra.Command {
 		Use:   "update [DIR]",
 		Short: "Update the copy of gamed in a module that gamed new has written",
 		Long: `Replaces third_party/gamed in the module DIR, by default the current directory, with a checkout. It records the version in go.mod,
-and runs go mod tidy. Your game, Dockerfile, compose.yaml and cluster.sh do not change. It stops if the copy was edited.
+and runs go mod tidy. Your game, Dockerfile, compose.yaml and cluster.sh do not change, but it lists the files for Docker and Compose
+that are stale. It stops if the copy was edited.
 
 Run a program that was built from the new checkout, because it knows which files that version needs:
 go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
@@ -64,6 +65,7 @@ go -C ~/src/gamed run ./cmd/gamed update "$PWD"`,
 		fmt.Fprintf(e.Stdout, "Updated gamed from %s to %s. Read %s, and run go test.\n",
 			cmp.Or(old.Version, "an unknown version"), next.Version, filepath.Join(target, "CHANGELOG.md"))
 		fmt.Fprint(e.Stdout, adviseOnScenarios(dir))
+		fmt.Fprint(e.Stdout, adviseOnDeployFiles(*source, dir))
 		return nil
 	})
 	return cmd
@@ -83,6 +85,31 @@ func adviseOnScenarios(dir string) string {
 	}
 	return fmt.Sprintf("In %s, import the package loadtest/loadcmd instead of loadtest, and replace\n  %s\nwith\n"+
 		"  Extensions: []gamed.Extension{loadcmd.New(%s)}\n", file, found[0], found[1])
+}
+
+// buildOutput matches the line of .gitignore with the module's executable, which has the name that gamed new was given.
+var buildOutput = regexp.MustCompile(`^/([a-z0-9-]+)\r?\n`)
+
+// adviseOnDeployFiles names the module's stale files for Docker and Compose, and says how to update them. It returns "" if there are none.
+func adviseOnDeployFiles(source, dir string) string {
+	absolute, _ := filepath.Abs(dir) // without it, the name is only a worse guess
+	name := filepath.Base(absolute)
+	ignored, _ := os.ReadFile(filepath.Join(dir, ".gitignore")) // a missing file is reported as stale
+	if found := buildOutput.FindSubmatch(ignored); found != nil {
+		name = string(found[1])
+	}
+
+	stale, err := findStaleDeployFiles(os.DirFS(source), os.DirFS(dir), name)
+	if err != nil {
+		return fmt.Sprintf("Cannot tell whether the files for Docker and Compose are stale: %v\n", err)
+	}
+	if len(stale) == 0 {
+		return ""
+	}
+
+	source, _ = filepath.Abs(source)
+	return fmt.Sprintf("These files are stale, or you have edited them: %s\nTo get the current ones, run this in an empty directory, and "+
+		"merge them with yours:\n  gamed new %s --source %s\n", strings.Join(stale, ", "), name, source)
 }
 
 // moduleEdits returns the module's own files that an update changes.
