@@ -52,7 +52,8 @@ from the new CA; remove the old ca.pem from the file.`,
 		}),
 	}
 
-	cmd.AddCommand(newCertsCA(e), newCertsNode(e), newCertsServer(e), newCertsRenew(e), newCertsRevoke(e), newGossipKey(e), newAdminToken(e))
+	cmd.AddCommand(newCertsCA(e), newCertsNode(e), newCertsServer(e), newCertsRenew(e), newCertsRevoke(e), newCertsACME(e),
+		newGossipKey(e), newAdminToken(e))
 	return cmd
 }
 

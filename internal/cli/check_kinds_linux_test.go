@@ -27,8 +27,7 @@ import (
 var warningCauses = map[admin.FindingKind]func(t *testing.T) []string{
 	admin.KindCertificates: func(t *testing.T) []string {
 		dir := t.TempDir()
-		ok(t, "certs", "ca", dir)
-		ok(t, "certs", "server", dir, "players", "127.0.0.1", "--days", "10")
+		testkit.Must(t, signCertificate(t, nil, forNames("localhost"), -80, 10).Write(dir+"/players"))
 		return servePair(t, "true", "--tls-cert", dir+"/players.pem", "--tls-key", dir+"/players.key")
 	},
 	admin.KindDisk: func(t *testing.T) []string {

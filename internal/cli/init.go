@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -28,7 +25,6 @@ import (
 const (
 	initCAValidity          = 3650 * day
 	initCertificateValidity = 365 * day
-	maxPlayersPEM           = 60 << 10 // in bytes; a node reads 64 KiB of a key file
 )
 
 // nodeSecrets are the files that a node gets, by the setting that names each.
@@ -55,8 +51,11 @@ func newInit(e *Env) *cobra.Command {
 		Short: "Create all secrets of a cluster, and the settings that use them",
 		Long: `Creates what is missing in DIR: a CA, one certificate for all nodes and one for players, the gossip key, the keys that
 sign the tokens of players and guests, and a token for each of the roles admin, operator, viewer and backup. It keeps existing files, but
-replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before the nodes. To renew certificates, run
-gamed certs renew DIR.
+replaces its own certificate for players if that lacks one of --hosts. compose.yaml runs it before the nodes.
+
+It renews its own certificates for nodes and players after two thirds of their lifetime. It never extends the CA, and never moves the
+players' certificate to another CA: gamed certs renew DIR does both. --players-certificate refuses a certificate that is neither for one of
+--hosts nor for a name of the one in use, and warns if its chain does not verify.
 
 DIR/node gets what a node needs, with the settings in gamed.yaml. Give each node that directory, under the same path. Nodes can sign
 only the tokens of guests. Unless --bind is a loopback address, the settings of the standard gamed binary enable only the games trivia
@@ -71,7 +70,9 @@ Environment:
   GAMED_ALERTS_TO       where Alertmanager sends alerts: the URL of a webhook, or mail addresses
   GAMED_SMTP            the mail server for those addresses: smtp://USER:PASSWORD@HOST:587?from=ADDRESS
   GAMED_HEARTBEAT_URL   a dead man's switch, which Alertmanager calls every minute
-  GAMED_INIT_HOLD       HOST:PORT. As a service without standard input, keep running and answer gamed node health there.
+  GAMED_DOMAIN          a further host, whose certificate gamed certs acme obtains. It needs the next variable
+  GAMED_INIT_ACME_FILE  the file which that command writes. Each new certificate in it replaces that of the players
+  GAMED_INIT_HOLD       HOST:PORT. As a service without standard input, keep running and renewing, and answer gamed node health there.
                         Docker does not prune the volumes of a running container`,
 		Example: `  gamed init /etc/gamed --hosts play.example.com
   gamed serve --config /etc/gamed/node/gamed.yaml --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0
@@ -111,14 +112,31 @@ Environment:
 			}
 		}
 
+		domain := readPublicDomain(e.Getenv, addr, e.Stderr)
+		named := namedHosts(append(*hosts, domain.name), addr)
+		var own *bundle
+		if *certificate != "" && domain.name != "" {
+			return cmdkit.UsageError(errors.New("--players-certificate: the certificate of GAMED_DOMAIN would replace it. First remove that " +
+				"setting and the profile acme from .env, and run docker compose up --detach"))
+		} else if *certificate != "" {
+			if own, err = dir.readPlayersBundle(*certificate, e.Stdin, named); err != nil {
+				return cmdkit.UsageError(fmt.Errorf("--players-certificate: %w", err))
+			}
+		}
+
+		allHosts := slices.Compact(slices.Sorted(slices.Values(slices.Concat(named, localHosts))))
+		renew := func() error { return errors.Join(dir.installPublicCertificate(domain, allHosts), dir.renewDue()) }
 		update := func() error {
-			if err := dir.createMissing(certificateHosts(*hosts, addr)); err != nil {
+			if err := dir.createMissing(allHosts); err != nil {
 				return err
 			}
-			if *certificate != "" {
-				if err := dir.importPlayersCertificate(*certificate, e.Stdin); err != nil {
-					return cmdkit.UsageError(fmt.Errorf("--players-certificate: %w", err))
+			if own != nil {
+				if err := dir.importPlayersBundle(own, e.Stderr); err != nil {
+					return err
 				}
+			}
+			if err := renew(); err != nil {
+				return err
 			}
 			return dir.writeServiceFiles(addr.IsLoopback(), e.PublicGames, alerting)
 		}
@@ -127,24 +145,25 @@ Environment:
 		if err := update(); err != nil || healthAddr == "" || !isDetached(e.Stdin) {
 			return err
 		}
-		return dir.hold(ctx, healthAddr, update)
+		return dir.hold(ctx, healthAddr, update, renew)
 	})
 	return cmd
 }
 
-// certificateHosts returns all hosts that the players' certificate must be valid for.
-func certificateHosts(named []string, bind netip.Addr) []string {
-	var hosts []string
-	for _, host := range named {
-		hosts = append(hosts, strings.TrimSpace(host))
+// localHosts are in each players' certificate of the directory's CA.
+var localHosts = []string{"127.0.0.1", "localhost"}
+
+// namedHosts returns the hosts that the operator has named.
+func namedHosts(names []string, bind netip.Addr) (hosts []string) {
+	for _, name := range names {
+		if host := strings.TrimSpace(name); host != "" {
+			hosts = append(hosts, host)
+		}
 	}
 	if !bind.IsUnspecified() {
 		hosts = append(hosts, bind.String())
 	}
-
-	hosts = append(hosts, "localhost", "127.0.0.1")
-	slices.Sort(hosts)
-	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool { return host == "" })
+	return hosts
 }
 
 // secretsDir is the directory of gamed init.
@@ -156,6 +175,9 @@ type secretsDir struct {
 func (d secretsDir) file(name string) string { return filepath.Join(d.path, name) }
 
 func (d secretsDir) createMissing(hosts []string) error {
+	if err := d.finishReplacements(); err != nil {
+		return err
+	}
 	if err := d.refuseIfLost(); err != nil {
 		return err
 	}
@@ -246,17 +268,17 @@ func (d secretsDir) addToken(file, role string, isRevoked func(line string) bool
 
 // issueIfNeeded creates a certificate that is missing, or does not cover one of the hosts. It never replaces one issued by another CA.
 func (d secretsDir) issueIfNeeded(ca *auth.CA, name string, hosts []string, issue func() (auth.Pair, error)) error {
-	file := d.file(name + ".pem")
-	if _, err := os.Stat(file); err == nil {
-		old, err := d.readIssued(ca, file)
-		if isForeign := err != nil; isForeign || hasAllHosts(old, hosts) {
-			return nil
-		}
+	if old := d.readRenewable(ca, name); d.has(name+".pem") && (old == nil || hasAllHosts(old, hosts)) {
+		return nil
 	}
+	return d.issue(name, issue)
+}
 
-	pair, err := issue()
+func (d secretsDir) issue(name string, create func() (auth.Pair, error)) error {
+	file := d.file(name + ".pem")
+	pair, err := create()
 	if err == nil {
-		err = pair.Write(d.file(name))
+		err = d.replacePair(name, pair)
 	}
 	if err != nil {
 		return fmt.Errorf("make %s: %w", file, err)
@@ -281,33 +303,6 @@ func readFileOrStdin(file string, in io.Reader, maxBytes int64) ([]byte, error) 
 		in = opened
 	}
 	return io.ReadAll(io.LimitReader(in, maxBytes))
-}
-
-// importPlayersCertificate replaces the players' certificate with the one in a file, if the file has its key and the certificate has not
-// expired.
-func (d secretsDir) importPlayersCertificate(file string, stdin io.Reader) error {
-	text, err := readFileOrStdin(file, stdin, maxPlayersPEM)
-	if err != nil {
-		return err
-	}
-
-	var pair auth.Pair
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			pair.Cert = append(pair.Cert, pem.EncodeToMemory(block)...)
-		} else {
-			pair.Key = append(pair.Key, pem.EncodeToMemory(block)...)
-		}
-	}
-
-	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
-	if err != nil {
-		return fmt.Errorf("want a certificate, its chain and its key in PEM form, at most %d KiB: %w", maxPlayersPEM>>10, err)
-	}
-	if end := parsed.Leaf.NotAfter; time.Now().After(end) {
-		return fmt.Errorf("the certificate expired on %s", end.Format(time.DateOnly))
-	}
-	return pair.Write(d.file("players"))
 }
 
 // writeServiceFiles writes the directories of the nodes and of the monitoring.

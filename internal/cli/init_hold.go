@@ -16,8 +16,7 @@ import (
 	"gamed/internal/base/wait"
 )
 
-// holdVariable has the address at which gamed init reports its health while it keeps running. It is no flag, because compose.yaml must
-// also work after a rollback to 0.4.0, which would reject one.
+// holdVariable has the address at which gamed init reports its health while it keeps running.
 const holdVariable = "GAMED_INIT_HOLD"
 
 const holdCheckInterval = 2 * time.Second
@@ -35,13 +34,9 @@ func isDetached(stdin io.Reader) bool {
 }
 
 // hold blocks until ctx is done, because Docker prunes a volume that no running container uses. Compose does not run a service again that
-// is running, so hold calls repair when a file disappears.
-func (d secretsDir) hold(ctx context.Context, addr string, repair func() error) error {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(admin.Readiness{Ready: true}) // an error means that the client has gone
-	})
-	_, stop, err := serveInBackground(addr, mux)
+// is running, so hold calls repair when a file disappears. Otherwise it calls renew.
+func (d secretsDir) hold(ctx context.Context, addr string, repair, renew func() error) error {
+	stop, err := serveReadiness(addr, func() []string { return nil })
 	if err != nil {
 		return fmt.Errorf("%s: %w", holdVariable, err)
 	}
@@ -57,14 +52,30 @@ func (d secretsDir) hold(ctx context.Context, addr string, repair func() error) 
 
 	fmt.Fprintln(d.out, "init keeps running, so that Docker does not prune", d.path)
 	for range wait.Ticks(ctx, holdCheckInterval) {
-		if !slices.ContainsFunc(files, func(name string) bool { return !d.has(name) }) {
-			continue
+		maintain := renew
+		if slices.ContainsFunc(files, func(name string) bool { return !d.has(name) }) {
+			maintain = repair
 		}
-		if err := repair(); err != nil {
+		if err := maintain(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// serveReadiness responds to gamed node health for a command that is not a node. It is ready while findTrouble returns no reason.
+func serveReadiness(addr string, findTrouble func() []string) (stop func(), _ error) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		reasons := findTrouble()
+		if len(reasons) > 0 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		_ = json.NewEncoder(w).Encode(admin.Readiness{Ready: len(reasons) == 0, Reasons: reasons}) // an error means that the client has gone
+	})
+
+	_, stop, err := serveInBackground(addr, mux)
+	return stop, err
 }
 
 // serveInBackground serves the health checks or metrics of a command that is not a node.

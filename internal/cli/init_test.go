@@ -115,7 +115,7 @@ func TestInit_PreservesExternalCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ok(t, "init", dir, "--players-certificate", public+"/both")
+	ok(t, "init", dir, "--hosts", "play.example.com", "--players-certificate", public+"/both")
 	ok(t, "init", dir, "--hosts", "other.example.com")
 	refused(t, "init", dir, "--players-certificate", public+"/ca.pem")
 	if readText(t, dir+"/node/players.pem") != own {

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -24,11 +25,13 @@ func TestCertsRenew_KeepsPlayersConnected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	ok(t, "certs", "ca", dir, "--days", "10")
+	testkit.Must(t, signCertificate(t, nil, x509.Certificate{IsCA: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}, -3640, 10).
+		Write(file("ca")))
 	ok(t, "certs", "node", dir, "nodes", "--shared")
 	ok(t, "certs", "node", dir, "stolen")
 	ok(t, "certs", "revoke", dir, "stolen")
 	ok(t, "certs", "server", dir, "players", "127.0.0.1")
+	ageCertificates(t, dir, -355, 10)
 	stolen, err := os.ReadFile(file("stolen.pem"))
 	testkit.Must(t, err)
 	oldRoots, err := auth.LoadRoots(file("ca.pem"), nil)
