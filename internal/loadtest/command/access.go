@@ -2,6 +2,7 @@ package command
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -95,6 +96,23 @@ func (o *accessOptions) applyToLoad(l *crowd.Load, players int) error {
 		return o.useTokensFromFile(l, players)
 	}
 	return nil
+}
+
+// acceptAnyName makes config verify the chain of a certificate, but not its name. It is for addresses that Docker has reported: they
+// identify the cluster, and a public certificate is never for them.
+func acceptAnyName(config *tls.Config) {
+	config.InsecureSkipVerify = true
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
+		for _, c := range state.PeerCertificates[1:] {
+			options.Intermediates.AddCert(c)
+		}
+
+		if _, err := state.PeerCertificates[0].Verify(options); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		return nil
+	}
 }
 
 // useMintedTokens makes a token whenever a player needs one.

@@ -125,6 +125,9 @@ func (o *options) buildSite() (site crowd.Site, err error) {
 	}
 
 	err = o.access.applyToLoad(&site.Load, o.players)
+	if o.nodes.compose != "" && site.Load.TLS != nil {
+		acceptAnyName(site.Load.TLS)
+	}
 	return site, err
 }
 
