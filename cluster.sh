@@ -14,7 +14,8 @@ Usage: ./cluster.sh COMMAND
   backup FILE|-               write all accounts and rooms to a file, or to standard output
   restore [--replace] FILE|-  start a new cluster from a backup. --replace asks, saves the current state here, and deletes it.
                               --replace --yes does not ask
-  renew [FILE]                renew the certificates. FILE has a certificate of your own for players, with its chain and key
+  renew [FILE|-]              renew the certificates of the cluster's CA now, and the CA if it expires within a year. Or install the
+                              certificate for players in FILE, with its chain and key
   secret NAME                 print admin.token, operator.token, viewer.token, backup.token or ca.pem
   export-secrets [FILE]       write all keys and tokens as a tar archive, to FILE or standard output
   import-secrets [--replace]  read them from standard input: on a new machine, or after the volume "secrets" was lost. It replaces no key
@@ -68,11 +69,16 @@ inspect() { docker inspect --format "$1" "$2"; }
 
 image_id() { docker image inspect --format '{{.Id}}' "$1" 2>/dev/null; }
 
+# read_image SERVICE reads the output of "compose config".
+read_image() { tr -d "\"'" | sed -n "/^  $1:/,/^    image:/s/^    image: //p"; }
+
 # read_project sets project, image and bind. Compose 1.29 does not print the project's name, so that is read from a container.
 read_project() {
 	local id config
 	id=$(compose ps --all --quiet init | sed -n 1p)
 	if [ -z "$id" ]; then
+		# The file .env may come from another machine, whose helpers had an image of their own.
+		image_id "$(compose config | read_image init)" >/dev/null || write_setting GAMED_HELPER_SUFFIX
 		compose up --no-start --no-deps init >&2
 		id=$(compose ps --all --quiet init | sed -n 1p)
 	fi
@@ -80,7 +86,7 @@ read_project() {
 	init_container=$id
 
 	config=$(compose config | tr -d "\"'")
-	image=$(sed -n '/^  gamed-1:/,/^    image:/s/^    image: //p' <<<"$config")
+	image=$(read_image gamed-1 <<<"$config")
 	bind=$(sed -n 's/^ *gamed\.bind: //p' <<<"$config" | sort -u)
 }
 
@@ -176,29 +182,30 @@ write_setting() {
 	printf '%s%s' "${others:+$others$'\n'}" "${2+$1=$2$'\n'}" >"$file"
 }
 
-# is_init_a_service IMAGE fails for 0.4.0, whose init exits when it has done its work.
-is_init_a_service() {
-	local help
-	help=$(docker run --rm --network none "$1" init --help 2>/dev/null) || return 0 # a broken image is no old one
-	[[ $help == *GAMED_INIT_HOLD* ]]
+# release_of IMAGE prints its release of gamed, or nothing if the image is broken. The ~ sorts a pre-release before its release.
+release_of() {
+	docker run --rm --network none "$1" version --output json 2>/dev/null </dev/null |
+		sed -n 's/.*"gamed": *"\([^"]*\)".*/\1/p' | tr - '~' || true
 }
 
-# adapt_to_image keeps "up" working with the image that the cluster should run. Beside nodes of 0.4.0, init and backup keep their newer
-# image, so that the keys stay safe from a prune, and the backups go on.
+# is_older_release IMAGE OTHER reports whether the first image has an older release of gamed than the second.
+is_older_release() {
+	local first second
+	first=$(release_of "$1")
+	second=$(release_of "$2")
+	[ -n "$first" ] && [ "$first" != "$(printf '%s\n' "$first" "$second" | sort -V | tail -n 1)" ]
+}
+
+# adapt_to_image chooses the image of the helpers: init, backup and acme. They follow the nodes, but never to an older release, which may
+# lack a command that compose.yaml gives them.
 adapt_to_image() {
 	local helper_image
-	write_setting GAMED_HELPER_SUFFIX
-	write_setting GAMED_INIT_CONDITION
-	write_setting GAMED_INIT_RESTART
-	! is_init_a_service "$image" || return 0
-
 	helper_image=$(inspect '{{.Image}}' "$init_container")
-	if is_init_a_service "$helper_image"; then
+	if is_older_release "$image" "$helper_image"; then
 		docker tag "$helper_image" "$image-helper"
 		write_setting GAMED_HELPER_SUFFIX -helper
 	else
-		write_setting GAMED_INIT_CONDITION service_started
-		write_setting GAMED_INIT_RESTART on-failure
+		write_setting GAMED_HELPER_SUFFIX
 	fi
 }
 
@@ -219,13 +226,12 @@ replace_init() {
 # replace_helpers gives the current image, settings and rules to the services that no player depends on.
 replace_helpers() {
 	local service
-	is_init_a_service "$image" || return 0 # they keep their image
 	replace_init
-	for service in backup prometheus alertmanager; do
+	for service in acme backup prometheus alertmanager; do
 		[ -z "$(containers --quiet --filter "label=com.docker.compose.service=$service" --filter status=running --filter status=restarting)" ] ||
 			compose up --detach --no-deps --no-build --force-recreate "$service" >&2
 	done
-	docker image rm "$image-helper" >/dev/null 2>&1 || true # it exists only after a rollback to 0.4.0
+	grep -qs '^GAMED_HELPER_SUFFIX=' "$root/.env" || docker image rm "$image-helper" >/dev/null 2>&1 || true
 }
 
 # replace_node NODE stops a node, which hands its players over, and starts a new container on the same volume.
@@ -474,6 +480,8 @@ restore() {
 renew() {
 	if [ $# -eq 0 ]; then
 		run_once cli certs renew /secrets </dev/null
+	elif [ "$1" = - ]; then
+		run_once init --players-certificate -
 	else
 		run_once init --players-certificate - <"$1"
 	fi
@@ -558,6 +566,22 @@ import_secrets() {
 	say "the secrets are imported"
 }
 
+# report_failed_acme INIT_ID fails unless the certificate of GAMED_DOMAIN is there and gets renewed. No node knows of that setting.
+report_failed_acme() {
+	local domain id health
+	domain=$(inspect '{{range .Config.Env}}{{println .}}{{end}}' "$1" | sed -n 's/^GAMED_DOMAIN=//p')
+	project=$(inspect '{{index .Config.Labels "com.docker.compose.project"}}' "$1")
+	id=$(containers --quiet --filter label=com.docker.compose.service=acme --filter status=running --filter status=restarting)
+	if [ -z "$id" ]; then
+		[ -z "$domain" ] || fail "nothing gets or renews the certificate of GAMED_DOMAIN." \
+			"Add acme to COMPOSE_PROFILES in .env, and run: ${compose_command[*]} up --detach"
+	elif [ -z "$domain" ]; then
+		fail "the profile acme needs GAMED_DOMAIN in .env. Set it, or remove the profile and run: ${compose_command[*]} rm --stop --force acme"
+	elif ! health=$(docker exec "$id" /gamed node health 2>/dev/null); then
+		fail "the service acme is ${health:-failing: $(docker logs --tail 1 "$id" 2>&1)}"
+	fi
+}
+
 # report_failed_init adds what no node can know to "check": the nodes run on with their copies when the originals are lost.
 report_failed_init() {
 	local id
@@ -567,10 +591,12 @@ report_failed_init() {
 			docker logs --tail 1 "$id" >&2
 			fail "init fails, so the next \"up\" will fail too"
 			;;
-		running\ *) ! docker logs "$id" 2>&1 | grep '^error: GAMED_' >&2 || fail "a setting of the alerts is wrong: correct it in .env" ;;
+		running\ *)
+			! docker logs "$id" 2>&1 | grep '^error: GAMED_' >&2 || fail "a setting is wrong: correct it in .env"
+			report_failed_acme "$id"
+			;;
 		exited\ *)
-			! is_init_a_service "$(inspect '{{.Image}}' "$id")" ||
-				fail "init is stopped, so a prune would delete the keys. Run: ${compose_command[*]} up --detach init"
+			fail "init is stopped, so nothing is renewed, and a prune would delete the keys. Run: ${compose_command[*]} up --detach init"
 			;;
 		esac
 	done

@@ -22,13 +22,12 @@ x-open-files: &open-files
     soft: ${GAMED_NOFILE:-20000}
     hard: ${GAMED_NOFILE:-20000}
 
-# In 0.4.0, init exits and backups have no schedule. So after a rollback to it, cluster.sh leaves these two services on the newer image.
+# An older release may lack a helper's command. So beside nodes of an older release, cluster.sh leaves the helpers on their newer image.
 x-helper-image: &helper-image ${GAMED_IMAGE:-gamed:dev}${GAMED_HELPER_SUFFIX:-}
 
-# If an upgrade from 0.4.0 fails, init has no newer image. cluster.sh then changes this condition, and the restart policy of init.
 x-after-init: &after-init
   init:
-    condition: ${GAMED_INIT_CONDITION:-service_healthy}
+    condition: service_healthy
 
 x-alerting: &alerting
   GAMED_ALERTS_TO: ${GAMED_ALERTS_TO:-}
@@ -78,7 +77,8 @@ x-node: &node
 
 services:
   # Builds the image, makes the secrets at the first start, and writes the settings of the nodes and of Alertmanager.
-  # Then it keeps running, so that a prune does not delete the volume "secrets". If "up" calls it unhealthy, read: docker compose logs init
+  # Then it keeps running, renews certificates, and keeps a prune from deleting the volume "secrets".
+  # If "up" calls it unhealthy, read: docker compose logs init
   init:
     <<: *locked
     image: *helper-image
@@ -90,8 +90,11 @@ services:
     entrypoint: [/gamed, init, /secrets, "--bind=${GAMED_BIND:-127.0.0.1}", "--hosts=${GAMED_HOSTS:-localhost}"]
     environment:
       <<: *alerting
+      GAMED_DOMAIN: ${GAMED_DOMAIN:-} # never give it to a node, which would read it as --domain
+      GAMED_PORT: ${GAMED_PORT:-7300}
+      GAMED_INIT_ACME_FILE: /data/current.pem
       GAMED_INIT_HOLD: 127.0.0.1:7303
-    restart: ${GAMED_INIT_RESTART:-unless-stopped}
+    restart: unless-stopped
     network_mode: none
     healthcheck:
       test: ["CMD", "/gamed", "node", "health"]
@@ -99,7 +102,7 @@ services:
       timeout: 10s
       retries: 3
       start_period: 1m
-    volumes: ["secrets:/secrets", "node-secrets:/secrets/node", "monitoring-secrets:/secrets/monitoring"]
+    volumes: ["secrets:/secrets", "node-secrets:/secrets/node", "monitoring-secrets:/secrets/monitoring", "acme:/data:ro"]
 
   gamed-1:
     <<: *node
@@ -137,7 +140,9 @@ services:
     user: "65532:65532"
     entrypoint: [haproxy, -W, -db, -f, /etc/gamed/haproxy.cfg]
     environment:
-      GAMED_BIND: ${GAMED_BIND:-127.0.0.1}
+      # The proxy reads only how this begins. With the domain appended, "up" replaces a proxy whose rules may be older than the service
+      # acme. A variable of its own would also replace the proxies of all clusters that have no domain.
+      GAMED_BIND: ${GAMED_BIND:-127.0.0.1}${GAMED_DOMAIN:-}
       # Enough for five full nodes. It is no ulimit, because a container does not start with more than the host allows.
       GAMED_PROXY_NOFILE: ${GAMED_PROXY_NOFILE:-201000}
     volumes:
@@ -147,6 +152,19 @@ services:
       - "${GAMED_BIND:-127.0.0.1}:${GAMED_PORT:-7300}:7300"
       - "127.0.0.1:${GAMED_CONSOLE_PORT:-7303}:7303"
     stop_signal: SIGTERM # the image's own signal waits until all players have left
+
+  # Gets and renews the certificate of GAMED_DOMAIN, which init then gives to the nodes. It faces the internet, so it has no other secret.
+  acme:
+    <<: *locked
+    profiles: [acme]
+    image: *helper-image
+    pull_policy: never
+    restart: unless-stopped
+    depends_on: [proxy]
+    labels:
+      gamed.published: ${GAMED_BIND:-127.0.0.1}:${GAMED_PORT:-7300} # a correction replaces the container, so that it retries at once
+    command: [certs, acme, /data, "--domain=${GAMED_DOMAIN:-}", "--acme-directory=${GAMED_ACME_DIRECTORY:-}"]
+    volumes: ["acme:/data"]
 
   # The operators' commands, with the admin's token: docker compose run --rm cli node list
   cli:
@@ -258,5 +276,6 @@ volumes:
   secrets: {} # the CA's key and the operators' tokens, which no node sees
   node-secrets: {}
   monitoring-secrets: {}
+  acme: {}
   prometheus: {}
   alertmanager: {}

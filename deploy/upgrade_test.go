@@ -48,7 +48,7 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 	s.env = append(s.env, "GO_IMAGE="+goImage(t))
 	s.shell("./cluster.sh upgrade")
 	s.awaitHealthy(3)
-	// The space keeps a build from counting too, as in "0.4.0 (build v0.4.0-dirty)".
+	// The space keeps a build from counting too, as in "0.5.0 (build v0.5.0-dirty)".
 	if list := s.shell("./cluster.sh node list"); strings.Count(list, " "+cli.Release) != 3 {
 		t.Errorf("node list printed:\n%s\nwant three nodes of release %s", list, cli.Release)
 	}
@@ -65,13 +65,11 @@ func TestCompose_UpgradeFromPredecessor(t *testing.T) {
 	s.expectUpChangesNothing()
 	deposit(3)
 
-	// The predecessor's init would exit, and it has no scheduled backups.
-	s.shell("mkdir backups")
-	s.compose("up", "--detach", "--no-deps", "backup")
-	s.await(time.Minute, "a scheduled backup", func() error {
-		_, err := s.try("sh", "-c", "ls backups/*.gamed")
-		return err
-	})
+	// The predecessor may lack a helper's command.
+	helperImage := s.run("docker", "inspect", "--format", "{{.Image}}", s.compose("ps", "--quiet", "init"))
+	if helperImage != s.imageID(s.image+"-next") {
+		t.Errorf("init has the image %s after the rollback, want the newer one", helperImage)
+	}
 	s.await(time.Minute, "init to be healthy", func() error {
 		id := s.compose("ps", "--quiet", "init")
 		if state := s.run("docker", "inspect", "--format", "{{.State.Health.Status}} {{.RestartCount}}", id); state != "healthy 0" {
