@@ -158,6 +158,13 @@ func (s *production) testLostVolumes(t *testing.T) {
 }
 
 func (s *production) testNewMachine(t *testing.T) {
+	// A backup from the middle of the transfer is twice as large as the later ones, and the rotation would rightly keep it.
+	s.shell("rm -f backups/*.gamed")
+	testkit.Await(t, "a backup to rotate out", func() bool {
+		found, _ := fs.Glob(os.DirFS(s.dir+"/backups"), "*.gamed")
+		return len(found) > 0
+	})
+
 	since := time.Now().UTC().Format("backup-20060102T150405Z.gamed")
 	var backups []string
 	testkit.Await(t, "two new backups, and no others", func() bool {
