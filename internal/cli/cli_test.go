@@ -390,7 +390,7 @@ func TestCommands_InspectCluster(t *testing.T) {
 		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"rooms":[],"survives":"2 nodes`,
 			`"title":"The cluster is healthy"}`}},
 		{"health", 0, []string{"ready"}},
-		{"version", 0, []string{"gamed ", "wire versions 6 to"}},
+		{"version", 0, []string{"gamed ", "wire versions 7 to"}},
 		{"version -o json", 0, []string{`"version":`}},
 		{"version -o json --admin " + addr, 0, []string{`"nodes":{"a":`}},
 		{"serve --help", 0, []string{"\nCluster:\n      --node ", "\nStorage:\n      --data-dir "}},
