@@ -179,3 +179,29 @@ func TestRecovery_WaitsForFreshReports(t *testing.T) {
 		t.Error("a node has recovered the cluster, although its reports are older than its table")
 	}
 }
+
+// After a restore, one partition never gets its second disk. The others get their third ones a few at a time.
+func TestRestore_PrefersSecondDisks(t *testing.T) {
+	cfg := withFiles
+	cfg.Expect, cfg.Imported, cfg.ImportedTerm = 3, 1, 7
+	w := newWorld(t, cfg)
+	w.isStuck = func(partition uint16) bool { return partition == 0 }
+	first := w.start("n1", "", nil)
+	w.cfg.Imported = 0
+	w.start("n2", "", nil)
+	w.start("n3", "", nil)
+	w.within(10*time.Second, "the restored cluster", w.serves)
+	checkDisks(t, "after the restore", first.table, 2, 2)
+
+	w.within(time.Minute, "all other copies", func() bool {
+		complete, filling := 0, 0
+		for _, a := range &first.table.Assignments {
+			complete += boolToInt(a.Count(shard.Copy) == 2)
+			filling += a.Count(shard.Copy) * a.Count(shard.Filling)
+		}
+		if filling > fillsBesideSecondDisks {
+			t.Fatalf("%d third disks catch up beside a second one, want at most %d", filling, fillsBesideSecondDisks)
+		}
+		return complete == shard.Partitions-1
+	})
+}

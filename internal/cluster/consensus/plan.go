@@ -43,6 +43,10 @@ const (
 	// Owners change in batches, because players wait while the old owner's workers release the entities.
 	entitiesMovedPerTable = 6000
 	minMovesPerTable      = 16
+
+	// While partitions reject durable calls until a second disk has caught up, only so many others catch up at a time. They would compete
+	// for the same disks and links. They do not wait altogether, because a second disk may be stuck.
+	fillsBesideSecondDisks = 16
 )
 
 // maxMovesPerTable limits the batch further in a simulation, whose partitions are nearly empty.
@@ -59,6 +63,7 @@ type tableDraft struct {
 	standby   shard.MemberID   // a drained or unhealthy member that must hold copies, as only one other is left; 0: there is none
 	isUrgent  bool             // a member has gone
 	movesLeft int              // how many more owners may change for balance
+	fillsLeft int              // how many more partitions that have enough disks may begin to catch up
 	health    health.View
 	notices   map[Notice]int
 }
@@ -345,8 +350,26 @@ func (d *tableDraft) repairOrRebalanceAssignments(mayRebalance bool) (shouldProp
 	}
 
 	d.Settled = true
+	d.fillsLeft = d.countAllowedFills()
 	d.updateAssignments((*assignmentDraft).stepTowardTargets)
 	return true
+}
+
+// countAllowedFills gives second disks priority over third ones, and over moves.
+func (d *tableDraft) countAllowedFills() int {
+	secondDisks, others := 0, 0
+	for p := range d.Assignments {
+		if a := &d.Assignments[p]; a.CanAcknowledge() {
+			others += a.Count(shard.Filling)
+		} else {
+			secondDisks += a.Count(shard.Filling)
+		}
+	}
+
+	if secondDisks == 0 || d.machine.cfg.Store != store.InFiles {
+		return shard.Partitions
+	}
+	return fillsBesideSecondDisks - others
 }
 
 // assignmentDraft is one partition's assignment in a tableDraft.
@@ -692,7 +715,15 @@ func (a *assignmentDraft) dropSurplusCopies() {
 func (a *assignmentDraft) chooseNextReplicaToFill() {
 	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(a.targetIDs, s.Member) })
 	next := slices.IndexFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })
-	if next >= 0 && !slices.ContainsFunc(a.replicas, hasRole(shard.Filling)) {
-		a.assignRole(a.targetIDs[next], shard.Filling)
+	if next < 0 || slices.ContainsFunc(a.replicas, hasRole(shard.Filling)) {
+		return
 	}
+
+	if draft := (shard.Assignment{Replicas: a.replicas, NeedsTwoDisks: a.old.NeedsTwoDisks}); draft.CanAcknowledge() {
+		if a.fillsLeft <= 0 {
+			return
+		}
+		a.fillsLeft--
+	}
+	a.assignRole(a.targetIDs[next], shard.Filling)
 }

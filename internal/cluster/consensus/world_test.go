@@ -19,6 +19,7 @@ type world struct {
 	nodes    []*node // the running nodes
 	boots    uint64
 	queue    []func()
+	isStuck  func(partition uint16) bool // selects the partitions that never catch up; may be nil
 }
 
 type node struct {
@@ -116,7 +117,9 @@ func (w *world) do(n *node, a Action) {
 		}
 		filled := Filled{Table: a.Table.Term}
 		for p := range uint16(shard.Partitions) {
-			filled.Partitions.Add(p)
+			if w.isStuck == nil || !w.isStuck(p) {
+				filled.Partitions.Add(p)
+			}
 		}
 		w.step(n, filled)
 	case Stop:
