@@ -20,8 +20,7 @@ const (
 	maxPlays  = 32
 )
 
-// lastPlays lists the topics that a socket may call with an expired token. It is not replicated: a new owner finds the plays in progress
-// again, and forgets those that have ended.
+// lastPlays lists the topics that a socket may call with an expired token.
 type lastPlays struct {
 	list []play
 	// isFinal means that the token has made a call after its expiry. No play is added or resumed from then on, because that call may have
@@ -30,47 +29,59 @@ type lastPlays struct {
 }
 
 type play struct {
-	topic  string
-	seenAt int64 // when the player was last in play, in Unix seconds
-	isOver bool
+	topic   string
+	endedAt int64 // in Unix seconds of cluster time; 0: the play is in progress
 }
 
 var expiredGoaway = wire.Goaway{Code: protocol.CodeUnavailable, Reason: "the token has expired: log in again"}
 
-// recordPlaysIfExpired runs before each message of a player in play, because the message may end that play.
-func (p *Entity) recordPlaysIfExpired() {
+// addPlaysIfExpired runs before each message of a player who may be in play, because the message may end that play.
+func (p *Entity) addPlaysIfExpired() {
 	s := p.session
 	if s.identity.ExpiresAt == 0 || s.role == part.GuestRole {
 		return
 	}
 	if now := time.Now(); s.lastPlays != nil || now.Unix() >= s.identity.ExpiresAt {
-		p.recordPlays(now)
+		p.addPlays(now)
 	}
 }
 
-// recordPlays updates the session's lastPlays.
-func (p *Entity) recordPlays(now time.Time) {
+// addPlays adds the plays in progress to the session's lastPlays, unless those are final.
+func (p *Entity) addPlays(now time.Time) {
 	s := p.session
 	if s.lastPlays == nil {
 		s.lastPlays = &lastPlays{}
 	}
-
-	if !s.lastPlays.isFinal {
-		for _, topic := range s.topics {
-			p.addPlay(now, topic)
-		}
-		for _, pt := range p.parts {
-			if !hasID(pt.Topic) {
-				p.addPlay(now, pt.Topic)
-			}
-		}
+	if s.lastPlays.isFinal {
+		return
 	}
 
-	for i := range s.lastPlays.list {
-		play := &s.lastPlays.list[i]
-		play.isOver = play.isOver && s.lastPlays.isFinal || !p.isInPlay(now, play.topic)
-		if !play.isOver {
-			play.seenAt = now.Unix()
+	for _, topic := range s.topics {
+		p.addPlay(now, topic)
+	}
+	for _, pt := range p.parts {
+		if !hasID(pt.Topic) {
+			p.addPlay(now, pt.Topic)
+		}
+	}
+}
+
+// updatePlays records which of the session's lastPlays have ended, or have resumed.
+func updatePlays(p *Entity, w *shard.Worker) {
+	if p.session == nil || p.session.lastPlays == nil {
+		return
+	}
+
+	plays := p.session.lastPlays
+	for i := range plays.list {
+		play := &plays.list[i]
+		switch wasOver := play.endedAt != 0; {
+		case wasOver && !plays.isFinal && p.isInPlay(w.Now(), play.topic):
+			play.endedAt = 0
+			p.dirty |= dirtySession
+		case !wasOver && !p.isInPlay(w.Now(), play.topic):
+			play.endedAt = p.deps.Clock.Of(w.Now()).Unix()
+			p.dirty |= dirtySession
 		}
 	}
 }
@@ -86,14 +97,58 @@ func (l *lastPlays) indexOf(topic string) int {
 	return slices.IndexFunc(l.list, func(p play) bool { return p.topic == topic })
 }
 
+func (l *lastPlays) allows(topic string, clusterTime time.Time) bool {
+	i := l.indexOf(topic)
+	return i >= 0 && (l.list[i].endedAt == 0 || clusterTime.Before(time.Unix(l.list[i].endedAt, 0).Add(playGrace)))
+}
+
+// isReplicated reports whether the session's record has a play. Until the list is final, a new owner finds the plays in progress again,
+// so an audience whose tokens expire together causes no writes.
+func (l *lastPlays) isReplicated(p play) bool { return l.isFinal || p.endedAt != 0 }
+
+func (l *lastPlays) hasReplicatedState() bool {
+	return l != nil && (l.isFinal || slices.ContainsFunc(l.list, l.isReplicated))
+}
+
+// appendEncoded encodes what a new owner cannot find out. It begins with a bool, at which a reader of the optional number before it stops.
+func (l *lastPlays) appendEncoded(b []byte) []byte {
+	replicated := slices.DeleteFunc(slices.Clone(l.list), func(p play) bool { return !l.isReplicated(p) })
+	b = wire.AppendArray(wire.AppendBool(b, l.isFinal), 2*len(replicated))
+	for _, p := range replicated {
+		b = wire.AppendInt(wire.AppendStr(b, p.topic), p.endedAt)
+	}
+	return b
+}
+
+// readLastPlays reads what appendEncoded has written. It returns nil at the end of the record.
+func readLastPlays(c *wire.Cursor) *lastPlays {
+	isFinal, isPresent := c.Bool()
+	if !isPresent {
+		return nil
+	}
+
+	l := &lastPlays{isFinal: isFinal}
+	values, _ := c.Array()
+	for range min(values/2, maxPlays) {
+		topic, _ := c.Text()
+		endedAt, ok := c.Int()
+		if ok {
+			l.list = append(l.list, play{topic: string(topic), endedAt: endedAt})
+		}
+	}
+	return l
+}
+
 // admitExpiredCall reports whether an expired token may make a call. If not, it closes the socket, and leaves the call's ref unused.
 func (p *Entity) admitExpiredCall(w *shard.Worker, c *clientCall) bool {
-	p.recordPlays(w.Now())
+	p.addPlays(w.Now())
+	updatePlays(p, w) // an earlier call of the same read may have ended a play, and this one may resume it
 	plays := p.session.lastPlays
-	plays.isFinal = true
-
-	i := plays.indexOf(string(c.Topic))
-	if i >= 0 && w.Now().Before(time.Unix(plays.list[i].seenAt, 0).Add(playGrace)) {
+	if !plays.isFinal {
+		plays.isFinal = true
+		p.dirty |= dirtySession
+	}
+	if plays.allows(string(c.Topic), p.deps.Clock.Of(w.Now())) {
 		return true
 	}
 

@@ -85,11 +85,7 @@ func TestExpiredToken_GetsCachedReply(t *testing.T) {
 func TestExpiredToken_HasFiveMinutesAfterPlay(t *testing.T) {
 	runInPlay(t, func(_ *testing.T, r *rig, _ string) {
 		time.Sleep(2 * playGrace)
-		r.entity(func(w *shard.Worker, p *Entity) {
-			p.beginMessage()
-			p.findPart("solo:").Player.(*probe).isInPlay = false
-			p.finishMessage(w)
-		})
+		r.endPlay()
 
 		time.Sleep(playGrace - time.Second)
 		r.wantExpiredCall(2, "solo:", "get", true)
@@ -129,4 +125,71 @@ func TestExpiredToken_IsJudgedByGateway(t *testing.T) {
 			r.wantExpiredCall(4, "probe:a", "add", false)
 		})
 	}
+}
+
+// endPlay ends the play in "solo:" without a call of the client.
+func (r *rig) endPlay() {
+	r.entity(func(w *shard.Worker, p *Entity) {
+		p.beginMessage()
+		p.findPart("solo:").Player.(*probe).isInPlay = false
+		p.finishMessage(w)
+	})
+}
+
+// resumePlay puts the player in play after a failover, because the probe does not save that.
+func (r *rig) resumePlay() {
+	r.entity(func(_ *shard.Worker, p *Entity) { p.findPart("solo:").Player.(*probe).isInPlay = true })
+}
+
+func TestExpiredToken_KeepsItsFiveMinutesThroughFailover(t *testing.T) {
+	for name, end := range map[string]func(*rig){
+		"the game ends the play": (*rig).endPlay,
+		"a call ends the play":   func(r *rig) { r.wantExpiredCall(2, "solo:", "rest", true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(_ *testing.T, r *rig) {
+				r.loginUntil(1, "", time.Now().Add(tokenTTL))
+				r.call(1, 1, "solo:", "play", nil)
+				time.Sleep(tokenTTL)
+				end(r)
+				time.Sleep(playGrace - time.Second)
+
+				next := r.successor(r.Copy())
+				defer next.Close()
+				next.wantExpiredCall(3, "solo:", "get", true)
+				time.Sleep(time.Second)
+				next.wantExpiredCall(4, "solo:", "get", false)
+			})
+		})
+	}
+}
+
+func TestExpiredToken_GainsNoTimeByFailover(t *testing.T) {
+	run(t, func(_ *testing.T, r *rig) {
+		r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "solo:", "play", nil)
+		time.Sleep(tokenTTL)
+		r.wantExpiredCall(2, "solo:", "rest", true)
+		time.Sleep(playGrace)
+
+		next := r.successor(r.Copy())
+		defer next.Close()
+		next.resumePlay()
+		next.wantExpiredCall(3, "solo:", "get", false)
+	})
+}
+
+// The play ends before the gateway has told the new owner that the socket is still open.
+func TestExpiredToken_HasFiveMinutesAfterPlayThatEndsInFailover(t *testing.T) {
+	run(t, func(_ *testing.T, r *rig) {
+		r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "solo:", "play", nil)
+		time.Sleep(tokenTTL)
+
+		next := r.successor(r.Copy())
+		defer next.Close()
+		next.resumePlay()
+		next.endPlay()
+		next.wantExpiredCall(2, "solo:", "get", true)
+	})
 }

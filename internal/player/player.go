@@ -228,8 +228,8 @@ func (p *Entity) beginMessage() {
 	p.local.framePart = nil
 	p.Start()
 	p.dirty = 0
-	if p.session != nil && p.session.isGatewayInPlay {
-		p.recordPlaysIfExpired()
+	if s := p.session; s != nil && (s.isGatewayInPlay || s.offsetQuery.IsSet()) { // during the query the gateway is not told of a play
+		p.addPlaysIfExpired()
 	}
 }
 

@@ -41,6 +41,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.Timers.Each(func(t actor.Timer) { p.PartOf(t.Scope) }) // a part may have timers, and no state
 	if p.session != nil && p.session.conn != 0 {             // if the socket has ended, its gateway says so
 		p.askGatewayForPushOffset(now)
+		p.addPlaysIfExpired() // a standing that the player has missed may end a play below
 	}
 
 	for _, pt := range p.parts {

@@ -190,7 +190,8 @@ func (s *session) appendEncoded(b []byte) []byte {
 
 	// Each of the remaining values is omitted if it and all later ones are zero.
 	isDisplaced := s.isDisplaced && s.conn == 0
-	needsOpenedAt := s.openedAtMS != 0 || s.hasUndonePushes
+	needsPlays := s.lastPlays.hasReplicatedState()
+	needsOpenedAt := s.openedAtMS != 0 || s.hasUndonePushes || needsPlays
 	needsDisplaced := isDisplaced || needsOpenedAt
 	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
@@ -215,6 +216,9 @@ func (s *session) appendEncoded(b []byte) []byte {
 	}
 	if s.hasUndonePushes {
 		b = s.detachPoint.Append(b)
+	}
+	if needsPlays {
+		b = s.lastPlays.appendEncoded(b)
 	}
 	return b
 }
@@ -276,6 +280,7 @@ func parseSession(b []byte) (*session, bool) {
 	s.isDisplaced, _ = c.Bool()
 	s.openedAtMS, _ = c.Int()
 	s.detachPoint, s.hasUndonePushes = stream.ReadDetachPoint(&c)
+	s.lastPlays = readLastPlays(&c)
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 

@@ -16,6 +16,7 @@ var beforeCommit = []step{
 	continueRoomChecks,
 	(*Entity).sendDueViews,
 	(*Entity).sendDerivedPushes,
+	updatePlays,
 }
 
 // afterCommit has the steps that run when the message's change and output are in the outbox. They must not add to either.
