@@ -6,9 +6,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
-	"gamed/internal/auth"
 	"gamed/internal/base/budget"
-	"gamed/internal/part"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -81,8 +79,7 @@ func (c *Conn) authenticate(h wire.Hello) (protocol.Code, error) {
 	if !protocol.ValidPlayer(id.Player) {
 		return protocol.CodeBadToken, errSubject
 	}
-	// A program's own check may accept an expired token, and the client would then reconnect at every call.
-	if id.Role != part.GuestRole && auth.HasExpired(id.ExpiresAt, 0) {
+	if id.hasExpired() { // the client would reconnect at every call
 		return protocol.CodeExpiredToken, errExpired
 	}
 
@@ -226,6 +223,9 @@ func (s *Server) VerifyToken(ctx context.Context, token string) (Identity, proto
 	}
 	if err == nil && !protocol.ValidPlayer(identity.Player) {
 		return Identity{}, protocol.CodeBadToken, errSubject
+	}
+	if err == nil && identity.hasExpired() {
+		return Identity{}, protocol.CodeExpiredToken, errExpired
 	}
 	return identity, code, err
 }

@@ -39,6 +39,11 @@ func (i *Identity) ForEntity() part.Identity {
 	return part.Identity{IsGuest: i.IsGuest, ExpiresAt: i.ExpiresAt, IssuedAt: max(i.IssuedAt, 1), Topics: i.Topics, Claims: i.Claims}
 }
 
+// hasExpired reports whether the token must be rejected, although a program's own check has accepted it.
+func (i *Identity) hasExpired() bool {
+	return i.Role != part.GuestRole && auth.HasExpired(i.ExpiresAt, 0)
+}
+
 // maxOvertime is how long an expired token without a role may go on with a game in progress. Within that time the player's entity decides.
 const maxOvertime = time.Hour
 
