@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"syscall"
 	"time"
 
 	"gamed/internal/auth"
@@ -45,13 +46,27 @@ func readPublicDomain(getenv func(string) string, bind netip.Addr, log io.Writer
 	return domain
 }
 
+// readBundle reads only a regular file. A compromised service could leave a named pipe, on which gamed init would wait for ever.
+func (p publicDomain) readBundle() (*bundle, error) {
+	file, err := os.OpenFile(p.file, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, cmp.Or(err, fmt.Errorf("%s is not a regular file", p.file))
+	}
+	return readBundle(standardStream, file)
+}
+
 // installPublicCertificate gives the nodes the domain's certificate, if there is a new one that is usable.
 func (d secretsDir) installPublicCertificate(domain publicDomain, hosts []string) error {
 	if domain.name == "" {
 		return nil
 	}
 
-	b, err := readBundle(domain.file, nil)
+	b, err := domain.readBundle()
 	if errors.Is(err, os.ErrNotExist) {
 		return d.replaceExpiredWithInterim(hosts)
 	}
@@ -63,7 +78,7 @@ func (d secretsDir) installPublicCertificate(domain publicDomain, hosts []string
 	if err != nil || bytes.Equal(inUse, b.Cert) || d.isInterimUnread() {
 		return err
 	}
-	if err := d.replacePair("players", b.Pair); err != nil {
+	if err := d.importPlayersBundle(b, d.out); err != nil {
 		return err
 	}
 

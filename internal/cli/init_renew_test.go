@@ -257,3 +257,19 @@ func TestInit_NamesWhatDomainNeeds(t *testing.T) {
 		}
 	}
 }
+
+// GAMED_ACME_DIRECTORY may name a staging server, whose certificates no browser accepts.
+func TestInit_WarnsOfChainOfDomain(t *testing.T) {
+	dir, file := t.TempDir(), t.TempDir()+"/"+acmeFile
+	intermediate := newTestCA(t, newTestCA(t, nil))
+	pair := signCertificate(t, intermediate, forNames("play.example.com"), -1, 44)
+	testkit.Must(t, os.WriteFile(file, slices.Concat(pair.Key, pair.Cert, intermediate.Cert), 0o600))
+	ok(t, "init", dir, "--hosts", "play.example.com")
+	testkit.Must(t, os.Chtimes(dir+"/players.pem", time.Time{}, time.Now().Add(-time.Minute)))
+
+	tm := newTerminal("GAMED_DOMAIN=play.example.com", "GAMED_INIT_ACME_FILE="+file)
+	tm.run("init", dir)
+	if said := tm.out.String(); !strings.Contains(said, "staging") || readText(t, dir+"/node/players.key") != string(pair.Key) {
+		t.Errorf("init printed %q, want the certificate installed with a warning", said)
+	}
+}
