@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -27,9 +28,13 @@ type Compose struct {
 	isSplit bool
 }
 
+// notInProjectName matches what Compose drops from the lower-case name of a directory to name its project.
+var notInProjectName = regexp.MustCompile(`[^a-z0-9_-]`)
+
 // FindCompose finds the running nodes of a project: its containers with the label gamed.role=node. Players connect to the
 // containers that publish port 7300. If either is missing, the error is [ErrConnect].
 func FindCompose(ctx context.Context, project string) (*Compose, error) {
+	project = notInProjectName.ReplaceAllString(strings.ToLower(project), "")
 	list, err := commandOutput(ctx, "docker", "ps", "--filter", "label=com.docker.compose.project="+project,
 		"--filter", "label=com.docker.compose.oneoff=False",
 		"--format", `{{.Label "com.docker.compose.service"}} {{.ID}} role={{.Label "gamed.role"}} {{.Ports}}`)
