@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/store/state"
 )
 
 // clogTime is how long the fault "clog" lasts.
@@ -176,19 +177,42 @@ func (w *world) stayingNodes() []*node {
 // plantedPanic is the cause of the fault "panic".
 const plantedPanic = "a bug in the runtime"
 
-// crashEntity lets one of the node's entities panic between two messages. Its worker restarts it.
+// crashEntity lets one of the node's entities panic between two messages. Its worker restarts it. If the store has all of its state, that
+// restart may fail too, so that the entity has to be loaded again.
 func (n *node) crashEntity() bool {
 	keys := slices.DeleteFunc(n.keysInMemory(), func(key string) bool { return !n.core.Router.Owns(shard.PartitionOf(key)) })
 	if !n.runs() || len(keys) == 0 {
 		return false
 	}
 
-	err := n.core.Workers.WithEntity(pick(n.w.noise, keys...), func(_ *shard.Worker, e shard.Entity) {
-		if e != nil {
+	key := pick(n.w.noise, keys...)
+	err := n.core.Workers.WithEntity(key, func(worker *shard.Worker, e shard.Entity) {
+		switch {
+		case e == nil:
+		case n.hasStored(key, e):
+			n.w.logf("%s cannot restart %s", n.id.Name, key)
+			worker.Discard(key)
+		default:
 			panic(plantedPanic)
 		}
 	})
 	return err == nil
+}
+
+// hasStored reports whether all stores have the whole state of a running entity. Call it on that entity's worker.
+func (n *node) hasStored(key string, e shard.Entity) bool {
+	var whole state.Change
+	if !n.w.survivesRestart() || n.isCutOff || !e.Snapshot(&whole) {
+		return false
+	}
+
+	table := n.core.Router.Table()
+	for _, d := range n.w.disks {
+		if len(differingSections(whole.Sections(), cmp.Or(n.w.database, d.files).Peek(key), table)) > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // cordon drains a node that keeps running, or ends that.
