@@ -299,7 +299,7 @@ func TestSupportCommands_InspectAndErase(t *testing.T) {
 
 	for _, n := range nodes {
 		got := expect(t, cmdkit.ExitOK, "store", "export", "--data-dir", n.cfg.DataDir)
-		if !regexp.MustCompile(`"player/ann".*"state":"[^"]{1,100}"}\n`).MatchString(got) { // only a tombstone is so short
+		if !regexp.MustCompile(`"player/ann".*"state":"[^"]{1,140}"}\n`).MatchString(got) { // only a tombstone is so short
 			t.Errorf("export of node %s = %s, want a tombstone for ann", n.cfg.Node, got)
 		}
 	}

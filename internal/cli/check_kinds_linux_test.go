@@ -30,6 +30,12 @@ var warningCauses = map[admin.FindingKind]func(t *testing.T) []string{
 		testkit.Must(t, signCertificate(t, nil, forNames("localhost"), -80, 10).Write(dir+"/players"))
 		return servePair(t, "true", "--tls-cert", dir+"/players.pem", "--tls-key", dir+"/players.key")
 	},
+	admin.KindClocks: func(t *testing.T) []string {
+		_, first, gossip := serveInShell(t, "export GAMED_FAULT=clock:1h", "--node", "a")
+		// While all nodes are on loopback, it is only a note.
+		_, second, _ := serveInShell(t, "true", "--node", "b", "--join", gossip, "--listen", "0.0.0.0:0", "--insecure")
+		return []string{first, second}
+	},
 	admin.KindDisk: func(t *testing.T) []string {
 		disk := t.TempDir()
 		testkit.Must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=256m"))

@@ -311,8 +311,8 @@ func (w *world) start(slot int) {
 		wg.Go(func() { n.core.StoreWriter.Run(ctx) })
 	}
 
+	n.shutdown = shutdown{ctx: ctx}
 	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
-	n.shutdown.ctx = ctx
 	w.slots[slot] = n
 	w.aimer.notice("start", n, nil)
 }
