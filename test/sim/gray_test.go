@@ -73,14 +73,14 @@ func (n *node) throttle() {
 	}
 }
 
-// extraProbation returns the time that relapses add to the usual minute for which an unhealthy member gets no partitions.
-func (w *world) extraProbation() (extra time.Duration) {
-	for _, n := range w.slots {
-		for _, m := range n.machine.Table().Members {
-			extra = max(extra, health.Probation(&m)-time.Minute)
+// remainingProbation returns for how long a member that was unhealthy may still get no partitions, at most.
+func (w *world) remainingProbation() (longest time.Duration) {
+	for _, m := range w.newestTable().Members {
+		if m.AilingCount > 0 {
+			longest = max(longest, health.Probation(&m))
 		}
 	}
-	return extra
+	return longest
 }
 
 // checkLiveness is the liveness invariant. Call it when a majority with two healthy disks is connected. 30 s later, durable calls must be

@@ -121,11 +121,11 @@ func (w *world) findMissingOwner() string {
 func (w *world) canServeAll() bool {
 	t := w.newestTable()
 	staying := 0
-	for _, n := range w.stayingNodes() {
+	for _, n := range w.liveNodes() {
 		if starting, _ := n.core.Partitions.StartingPartitions(); starting > 0 {
 			return false
 		}
-		if t.Has(n.id) && !w.operator.isRemoving(n) {
+		if t.Has(n.id) && !n.draining && !w.operator.isRemoving(n) {
 			staying++
 		}
 	}

@@ -181,8 +181,9 @@ func (w *world) addPlayers(members, visitors int) {
 func (w *world) settle() {
 	why := ""
 	isSettled := func() bool { why = w.unsettled(); return why == "" }
-	// A relapse can be detected seconds after its fault has ended, so the probation is not known at the start.
-	if !w.run(2*time.Minute+w.extraCatchUpTime(), isSettled) && !w.run(w.extraProbation(), isSettled) {
+	// A relapse can be detected seconds after its fault has ended, so the probation is not known at the start. And a new leader begins it
+	// again, which may be as late as the end of a drain.
+	if !w.run(2*time.Minute+w.extraCatchUpTime(), isSettled) && !w.run(w.remainingProbation(), isSettled) {
 		w.fail("the cluster has not settled two minutes after the last fault: %s", why)
 	}
 	if len(w.slots) >= 3 && w.cfg.Copies != 1 { // a node that grows into a cluster may acknowledge alone until now
