@@ -255,6 +255,15 @@ var mutants = []mutant{
 		tests:   "TestSimRecovery_NewcomerKnowsItsClaim",
 	},
 	{
+		name:    "dead-process-replaces-successor",
+		promise: "survives the loss of any one node",
+		file:    "internal/cluster/consensus/peer.go",
+		old:     "return listed != nil && p.lastContact < listed.listedAt",
+		new:     "return listed != nil && p.lastContact < 0",
+		folder:  "internal/cluster/consensus",
+		tests:   "TestMembers_DeadProcessDoesNotReplaceSuccessor",
+	},
+	{
 		name:    "memory-counts-as-disk",
 		promise: "on two disks",
 		file:    "internal/replica/commit.go",

@@ -205,3 +205,21 @@ func TestRestore_PrefersSecondDisks(t *testing.T) {
 		return complete == shard.Partitions-1
 	})
 }
+
+// A process loses power, and its successor joins. One node's link to the dead process has not timed out yet, and that node may lead next.
+func TestMembers_DeadProcessDoesNotReplaceSuccessor(t *testing.T) {
+	w := newWorld(t, Config{})
+	nodes := w.form("", "", "", "", "")
+	dead := nodes[4]
+	w.kill(dead)
+	for _, n := range w.nodes {
+		w.step(n, LinkUp{ID: dead.cfg.Self})
+		w.step(n, ReportReceived{From: dead.cfg.Self, Report: dead.Report()})
+	}
+	w.run(100*time.Millisecond, func() bool { return false })
+
+	successor := w.start("n5", "", nil)
+	w.within(10*time.Second, "the successor to hold partitions", func() bool {
+		return w.isSettled() && holdsAnyPartition(nodes[0].table, successor.member)
+	})
+}

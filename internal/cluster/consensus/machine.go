@@ -381,6 +381,7 @@ func (Saved) apply(m *Machine) {
 	if s.table != m.table {
 		m.planner.dropRequestsForRemoved(m.table, s.table)
 		m.planner.damper.observe(m.table, s.table, m.now)
+		m.recordListedProcesses(s.table)
 		m.table = s.table
 		m.installedAt = m.now
 		m.mustSendHeartbeats = true

@@ -17,7 +17,7 @@ func (d *tableDraft) planMembers() {
 	m := d.machine
 	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
 	for _, p := range m.linkedPeers() {
-		isItsMember := m.linkedPeerOf(p.report.Member) == p && p.report.Member != m.member
+		isItsMember := m.linkedPeerOf(p.report.Member) == p && p.report.Member != m.member && !m.isSuperseded(p)
 		keepsUp := !m.isLaggingBehindTable(p) && !d.isTooSlowForTables(p)
 		if m.isInOrJoiningOurCluster(p.report) && keepsUp && isItsMember {
 			present = append(present, p)
@@ -162,7 +162,8 @@ func (d *tableDraft) moveMemberToEnd(id shard.MemberID) *shard.Member {
 func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
 	m := d.machine
 	p := m.getOrAddPeer(member.Node)
-	isReplaced := slices.ContainsFunc(m.linkedPeers(), func(o *peer) bool { return o.id.Name == p.id.Name && o != p })
+	isSuccessor := func(o *peer) bool { return o.id.Name == p.id.Name && o != p && !m.isSuperseded(o) }
+	isReplaced := slices.ContainsFunc(m.linkedPeers(), isSuccessor)
 	switch {
 	case p.state == peerLeft || isReplaced:
 		return shard.Ended

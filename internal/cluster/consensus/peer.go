@@ -19,6 +19,7 @@ type peer struct {
 	isDetour        bool
 	linkedAt        time.Duration // while it is linked: since when
 	lastContact     time.Duration // when it was last heard from
+	listedAt        time.Duration // when this node got the first table that lists it; 0: unknown
 	report          *Report       // nil: none received over the current link
 
 	expectedTable uint64 // the term of the table that it must persist, see isLaggingBehindTable
@@ -164,6 +165,26 @@ func (m *Machine) linkedPeerOf(id shard.MemberID) (found *peer) {
 		}
 	}
 	return found
+}
+
+// recordListedProcesses is called before a table replaces the current one.
+func (m *Machine) recordListedProcesses(next *shard.Table) {
+	for _, id := range next.Nodes {
+		if id != m.cfg.Self && m.table.MemberOf(id) == nil {
+			m.getOrAddPeer(id).listedAt = m.now
+		}
+	}
+}
+
+// isSuperseded reports whether the table has listed another process of a name since this one was last heard. After a power loss, its
+// link lives on for a moment. If a new leader took it for a restart, it would give up the live successor with all its replicas.
+func (m *Machine) isSuperseded(p *peer) bool {
+	member := m.table.MemberByName(p.id.Name)
+	if member == nil || member.Node == p.id {
+		return false
+	}
+	listed := m.peers[member.Node]
+	return listed != nil && p.lastContact < listed.listedAt
 }
 
 // isMemberReachable reports whether a member is this node, or has a link to it and takes part in its cluster.
