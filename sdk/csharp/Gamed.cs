@@ -679,7 +679,7 @@ namespace Gamed {
         void ExpireCalls() {
             NoteSuspension();
             if (joins.Count > 0) EndJoins(join => join.Deadline <= Now, new GamedException("timeout", "the room's state did not come"));
-            for (Pending call; (call = calls.Find(c => c.Deadline <= Now)) != null;) {
+            for (Pending call; (call = calls.Find(c => c.Deadline <= lastRun)) != null;) { // the app may be suspended again by now
                 string why = LastError == null ? "" : "; the last connection failed: " + LastError.Message;
                 var timeout = new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event + why, LastError);
                 Settle(call, call.Refusal ?? timeout);
@@ -910,7 +910,7 @@ namespace Gamed {
             for (int i = 0; i < calls.Count; i++) {
                 var call = calls[i];
                 if (call.UnknownSends == 0 && call.Deadline <= Now) continue; // ExpireCalls fails it
-                if (!call.IsSent && !heldTopics.Contains(call.Topic) && call.RetryAt <= Now) {
+                if (!call.IsSent && !heldTopics.Contains(call.Topic) && call.RetryAt <= lastRun) { // as in ExpireCalls
                     bool isFull = open >= link.Outstanding || bytes + call.Body.Length > OpenBytes;
                     if (!pace.IsFree || isFull && !call.IsCast) return;
                     if (call.IsCast) {
