@@ -253,10 +253,11 @@ func (c *Client) handlePush(f *wire.Push) {
 	if topic == "" && string(f.Event) == wire.EventDegraded && isCutOff(f.Payload) {
 		c.isCutOff = true
 	}
-	isDuplicate := !fresh && string(f.Event) != "state" // a push "state" may repeat the offset of the last push
+	isReset := topic == "" && string(f.Event) == wire.EventOffsetReset // the offsets before it were skipped, and no push has them
+	isDuplicate := !fresh && string(f.Event) != "state"                // a push "state" may repeat the offset of the last push
 	if isDuplicate && !c.seen.takeOvertaken(topic, f.Offset) {
 		c.stats.Duplicates++
-	} else if missing > 0 {
+	} else if missing > 0 && !isReset {
 		c.handleGap(Gap{Topic: topic, From: missing, To: f.Offset - 1})
 	}
 	c.mu.Unlock()

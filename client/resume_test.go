@@ -293,6 +293,36 @@ func TestStream_DeduplicatesReportsGapsAndResumes(t *testing.T) {
 	})
 }
 
+func TestStream_JumpOfOwnStreamIsNoGap(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		pushes := make(chan Push, 64)
+		got := dial(t, Options{Dialer: dialer, OnPush: func(p Push) { pushes <- p }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
+		p.push("", 3)
+		<-pushes
+		p.conn.Close()
+
+		const jumped = 1 << 40
+		p = s.accept()
+		p.welcome("s1", true, wire.Missed{Topic: ""})
+		p.send(wire.AppendPush(nil, "", jumped, wire.EventOffsetReset, part.EmptyMap))
+		p.push("", jumped+1)
+		<-pushes
+		if last := <-pushes; last.Offset != jumped+1 || c.Stats().Gaps != 0 {
+			t.Errorf("last push = %+v, Stats = %+v; want the offset %d and no gap", last, c.Stats(), jumped+1)
+		}
+
+		p.push("", jumped+3)
+		if <-pushes; c.Stats().Gaps != 1 {
+			t.Errorf("after a missing push, Stats = %+v; want 1 gap", c.Stats())
+		}
+	})
+}
+
 func TestStream_PushesBeforeJoinReply(t *testing.T) {
 	st := topicOffsets{}
 	st.recordPushOffset([]byte("chat:a"), 8)

@@ -233,7 +233,7 @@ func (c *RoomContext) pushOutsideStream(player, event string, v any, options []O
 	c.raw().AddEffect(e)
 }
 
-// Offset returns the number of the last push in the stream.
+// Offset returns the number of the last push in the stream. It is no count: after a power cut it jumps ahead by billions.
 func (c *RoomContext) Offset() uint64 {
 	typed.RequireBranch(c, "a stream")
 	return c.raw().StreamOffset()

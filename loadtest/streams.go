@@ -127,7 +127,7 @@ func (r *run) judgeStreams(result *report.Report) {
 	found := r.streamFindings.List()
 	result.Unreplayed = r.unreplayed
 	result.DoubtfulPushes = r.doubtfulPushes
-	mayUndoPushes := len(result.Lossy) > 0 || r.crowd.HasPowerCut() // their offsets are then used again
+	mayUndoPushes := len(result.Lossy) > 0 || r.crowd.HasPowerCut()
 	if mayUndoPushes || r.scenario.MayLoseSessions {
 		result.DoubtfulPushes += check.Sum(found, check.Lost) + check.Sum(found, check.Doubled)
 	} else {

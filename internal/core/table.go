@@ -58,6 +58,7 @@ func (c *Core) Install(t *shard.Table) {
 		c.Gateway.GoawayAll(protocol.CodeMoved, "a network partition has healed: resume", 50)
 	}
 
+	c.Relays.DropStaleTopics(func(topic string) uint64 { return t.Assignments[shard.PartitionOf(envelope.RoomKey(topic))].StartTerm })
 	c.resyncs.add(resync{partitions: partitionsOfRejoinedOwners(old, t, c.Router.Self())})
 	if t.IsDegraded() || t.IsCutOff {
 		c.setDegraded(true)
@@ -252,7 +253,7 @@ func degradedPush(isDegraded bool) []byte {
 }
 
 // cutOffPush tells a client that its offsets are valid on no other connection. The majority gives the same offsets to other pushes.
-// That includes earlier offsets, because another node of the minority may have been cut off a moment sooner.
+// It precedes all of those: a node takes no message from one that is cut off until it is cut off too.
 var cutOffPush = wire.AppendPush(nil, "", 0, wire.EventDegraded, part.NewMap().Bool("on", true).Bool("cut_off", true).Payload())
 
 // correctDegradedStatus pushes whether this node is degraded to a new connection whose client may assume otherwise. That happens in two

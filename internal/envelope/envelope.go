@@ -72,6 +72,7 @@ const (
 	FlagAudit      Flags = 1 << 30 // Seen, AskSeen: only the socket is checked. A Seen may have the socket's audit.SocketHash in Ref
 	FlagPaced      Flags = 1 << 31 // Push: a part of a large view. From now on, a stream.Receipt says when the receiver is behind
 	FlagExpired    Flags = 1 << 32 // Frames: the client's token has expired, so it may only finish the games in progress
+	FlagCutOff     Flags = 1 << 33 // any kind that CarriesStreams, between two nodes: the sender is cut off from the majority
 )
 
 // Has reports whether any of these flags is set.
@@ -91,7 +92,7 @@ type Envelope struct {
 
 	Ref      uint64           // the id of a call or request. Its reply echoes it
 	Attempt  uint64           // distinguishes the retries of one request. The Reply echoes it
-	FromTerm uint64           // of a request or Ack: the term of the sender's partition. Of own pushes: its OwnerTerm. 0: it has none
+	FromTerm uint64           // of a request or Ack: the term of the sender's partition. Of own pushes: its OwnerTerm. To a relay: its StartTerm
 	TTL      time.Duration    // AskOpen: how long the socket must stay open. NodeCall: how long it may wait. In ms, rounded up
 	Age      time.Duration    // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
 	Received uint64           // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock

@@ -25,7 +25,7 @@ func TestIdentity_ReachesNextOwner(t *testing.T) {
 
 		for conn := range uint64(2) {
 			stored := (&session{id: "session", conn: conn, identity: received.Identity()}).appendEncoded(nil)
-			if s, ok := parseSession(stored); !ok || s.identity != want {
+			if s, _, ok := parseSession(stored); !ok || s.identity != want {
 				t.Errorf("identity %+v changed in a round trip: session = %+v", want, s)
 			}
 		}
@@ -34,7 +34,7 @@ func TestIdentity_ReachesNextOwner(t *testing.T) {
 
 func TestSession_StoresClaims(t *testing.T) {
 	s := session{id: "session", identity: part.Identity{Claims: "name=Ann"}}
-	if got, ok := parseSession(s.appendEncoded(nil)); !ok || got.identity != s.identity {
+	if got, _, ok := parseSession(s.appendEncoded(nil)); !ok || got.identity != s.identity {
 		t.Errorf("parseSession = %+v, %v, want the identity %+v", got, ok, s.identity)
 	}
 }

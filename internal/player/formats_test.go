@@ -29,11 +29,8 @@ func TestFormats(t *testing.T) {
 	recorder.Commit(now, contributor{p})
 	recorder.Record(&sections, &p.contributions)
 	withAge := session{id: "session", conn: 5, openedAtMS: 7}
-	setBack := session{id: "session", conn: 5, hasUndonePushes: true}
-	setBack.detachPoint.Detach(&p.ownStream)
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "session with the age of its socket", Encoded: withAge.appendEncoded(nil)},
-		envelopetest.Bytes{Name: "session that is set back", Encoded: setBack.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
 		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&accounts.State{Link: accounts.Alias, Peer: "guest-a", IsClaimed: true,
 			Erasure: accounts.Erased, ErasedAt: 1, ErasureID: 2, FormerAccount: "bob", Ban: accounts.Ban{Reason: "spam", Until: 3}})})

@@ -21,6 +21,7 @@ import (
 
 // pushToOwnStream appends a push to the player's own stream.
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
+	p.jumpAfterStart()
 	p.MarkDependent(entity.OwnStream)
 	p.local.Scratch = wire.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
 	frame := bytes.Clone(p.local.Scratch) // the history retains it, so it must have no spare capacity
@@ -134,15 +135,12 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 
 	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(e.Offset)
-	if missed || !s.detachPoint.Reattach(e.Offset) {
+	if missed || p.needsJump() {
 		p.dismissSocket(w.Now(), &wire.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost in transit: resume the session"})
 		return
 	}
 
 	s.offsetQuery.Stop()
-	if s.hasUndonePushes { // Reattach has changed the detach point
-		p.dirty |= dirtySession
-	}
 	p.repeatUnsavedPushes()
 	s.isGatewayInPlay = false // the in-play flag may have been lost too
 	p.bufferOwnPushesForClient(frames)

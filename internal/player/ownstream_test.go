@@ -1,7 +1,6 @@
 package player
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -69,67 +68,6 @@ func TestNewOwner_SendsMissingPushes(t *testing.T) {
 	})
 }
 
-// The store lacks the last push that the socket got. A new push has its offset, and the player moves, before the gateway has replied.
-func TestNewOwner_FromStoreReportsUndonePushes(t *testing.T) {
-	for seen, isUndone := range map[uint64]bool{1: false, 2: true} {
-		run(t, func(t *testing.T, r *rig) {
-			r.hello(1, "")
-			r.entity(func(w *shard.Worker, p *Entity) {
-				p.session.startTerm++
-				invite(w, p)
-			})
-			first := r.successor(r.Copy())
-			defer first.Close()
-			first.entity(invite)
-			second := first.successor(first.Copy())
-			defer second.Close()
-			if h := second.says(1, seen); (h.goaway != nil) != isUndone {
-				t.Errorf("the socket is at offset %d, and got %+v; want GOAWAY = %v", seen, h, isUndone)
-			}
-			if isUndone {
-				return
-			}
-
-			third := second.successor(second.Copy())
-			defer third.Close()
-			if h := third.says(1, 2); h.goaway != nil {
-				t.Errorf("the socket has got the new push, and after another move %+v; want no GOAWAY", h)
-			}
-		})
-	}
-}
-
-// The client resumes with a push that the store lacks. It misses WELCOME, and the player moves before the client tries again.
-func TestNewOwner_RemembersUndonePushes(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		session := r.hello(1, "").Session
-		r.entity(func(w *shard.Worker, p *Entity) {
-			p.session.startTerm++
-			invite(w, p)
-		})
-		first := r.successor(r.Copy())
-		defer first.Close()
-		first.entity(invite)
-		first.hello(2, session, wire.Seen{Offset: 2})
-
-		second := first.successor(first.Copy())
-		defer second.Close()
-		if w := second.hello(3, session, wire.Seen{Offset: 2}); !slices.Contains(w.Missed, wire.Missed{Missed: true}) {
-			t.Errorf("WELCOME = %+v, want the own stream to be missed", w)
-		}
-		if w := second.hello(4, session); !slices.Contains(w.Missed, wire.Missed{Missed: true}) {
-			t.Errorf("after the client has forgotten its offset, WELCOME = %+v; want no replay of the session's pushes", w)
-		}
-	})
-}
-
-func invite(w *shard.Worker, p *Entity) {
-	p.beginMessage()
-	p.pushToOwnStream("invited", part.EmptyMap)
-	p.dirty |= dirtySession
-	p.finishMessage(w)
-}
-
 func TestSocket_MustResumeIfNodePresumedDead(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
@@ -177,8 +115,8 @@ func TestSocket_MustResumeIfUnservable(t *testing.T) {
 		if !w.Resumed || len(w.Missed) != 1 || !w.Missed[0].Missed {
 			t.Fatalf("WELCOME = %+v, want a resume with one missed stream", w)
 		}
-		wantPushes(t, r.send(2, frames{}.call(99, "probe:a", "push", nil)), 71)
-		if h := r.says(2, 100); h.goaway == nil { // the socket has pushes that no copy had
+		wantPushes(t, r.send(2, frames{}.call(99, "probe:a", "push", nil)), 72) // 71 was offset_reset
+		if h := r.says(2, 100); h.goaway == nil {                               // the socket has pushes that no copy had
 			t.Fatalf("client output = %+v, want GOAWAY", h)
 		}
 	})

@@ -26,7 +26,6 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	p.restoreSession(now, sections)
-	p.detachIfSetBack()
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 
@@ -50,7 +49,6 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	if mustFetch := p.local.Subscribers.Restore(w, follower{p}, &p.deps.Standings, p.deps.Replica.Router.Table().OwnerTerm); mustFetch {
 		p.ensureRoomChecks().FetchStandings(w.Now())
 	}
-	p.forceResumeIfSetBack(now)
 	p.finishMessage(w)
 }
 
@@ -79,7 +77,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		return
 	}
 
-	s, ok := parseSession(b)
+	s, detachPoint, ok := parseSession(b)
 	if !ok {
 		p.deps.Log.Error("dropped a corrupt session during restore", "key", p.Key)
 		return
@@ -91,6 +89,9 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	s.helloAt = now
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may still remember the refs that the last owner used
 	p.deps.Metrics.sessions.Add(1)
+	if detachPoint != nil {
+		p.adoptDetachPoint(*detachPoint)
+	}
 
 	if s.conn == 0 {
 		s.expiresAt = now.Add(p.remainingSessionTTL(now, s))
@@ -182,9 +183,6 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 		p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 	}
 	if hasLostSocket {
-		if !s.detachPoint.IsDetached() { // otherwise the socket has got no push since the session was set back
-			s.detachPoint.Detach(&p.ownStream)
-		}
 		s.isDisplaced = true
 		p.markDisconnected(w)
 	}

@@ -337,7 +337,7 @@ func TestSession_ExpiresOnDeadGateway(t *testing.T) {
 
 		time.Sleep(timing.DisplacedGrace)
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if saved, ok := parseSession(p.session.appendEncoded(nil)); !ok || !saved.isDisplaced {
+			if saved, _, ok := parseSession(p.session.appendEncoded(nil)); !ok || !saved.isDisplaced {
 				t.Error("the saved session is not displaced")
 			}
 		})

@@ -31,9 +31,8 @@ type session struct {
 	isText          bool   // the client speaks JSON or words
 	isGatewayInPlay bool   // the gateway of conn was told that the player is in active play
 	role            string
-	identity        part.Identity      // of the newest login
-	startOffset     uint64             // the position of the player's own stream when the session began
-	detachPoint     stream.DetachPoint // where the last socket was detached from the own stream
+	identity        part.Identity // of the newest login
+	startOffset     uint64        // the position of the player's own stream when the session began
 	// the highest ref that the client used in an earlier, lost session. Calls up to that number are rejected, because they may have been
 	// executed
 	highestLostRef uint64
@@ -44,7 +43,6 @@ type session struct {
 	expiresAt        time.Time
 	disconnectedAtMS int64 // when the last socket ended, in Unix milliseconds of the cluster's clock; 0: unknown
 	isDisplaced      bool  // an outage has taken its socket, and no resume has succeeded since
-	hasUndonePushes  bool  // the client may have pushes that a start from the store undid. Only then detachPoint is persisted
 	replies          replyCache
 	openCalls        []openCall
 	history          commandHistory
@@ -56,7 +54,7 @@ type session struct {
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callBucket       limit.Bucket   // counts all calls against shard.HandRate
 	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
-	startTerm        uint64         // if the partition's StartTerm differs from this, the session was set back
+	startTerm        uint64         // the partition's StartTerm when the session began, or when the own stream last jumped
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 	sample           audit.Sample   // of conn and topics; reset when either changes
@@ -171,8 +169,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.sample = audit.Sample{}
 	s.goaway = nil
 	p.endResume(s)
-	// A client forgets its offset when WELCOME reports a gap. It must not get the session's earlier pushes again.
-	s.resume = &pendingResume{seen: h.Seen, ownOffset: max(s.startOffset, s.detachPoint.Undone())}
+	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}
+	p.jumpAfterStart()
 	if !isResume {
 		p.repeatUnseenEndings(e.Session, h.Seen)
 		p.sendWelcome(w, false)
@@ -210,11 +208,9 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 	s := p.session
 	m := membership.Resume{Session: s.id, Node: s.node, Conn: s.conn}
 	isCutOff := p.deps.Replica.Router.Table().IsCutOff // the room here may have given the client's offset to another push
-	switch offset, named := seenOffset(s.resume.seen, topic); {
-	case !named:
-	case isCutOff || p.needsStateAfterSetBack(topic):
-		m.Reached = &offset
-	default:
+	_, hasOwnGap := p.ownStream.Since(s.resume.ownOffset)
+	mayHaveLostCalls := hasOwnGap && p.findPart(topic) != nil // the player part may be behind what the client has seen of it
+	if offset, named := seenOffset(s.resume.seen, topic); named && !isCutOff && !mayHaveLostCalls {
 		m.Seen = &offset
 	}
 	if n := len(s.topics); n*stream.MaxBytes > maxReplayBytes {
@@ -299,21 +295,11 @@ func (p *Entity) roomWantsConnEvents(topic string) bool {
 func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	s := p.session
 	s.isDisplaced = false
-	from := s.resume.ownOffset
 	missedByTopic := s.resume.missed
 
 	p.DependOn(entity.OwnStream)
-	frames, missed := p.ownStream.Since(from)
-	isUndone := s.detachPoint.IsUndone(from)
-	if isUndone || s.hasUndonePushes {
-		s.hasUndonePushes = isUndone // the client may miss WELCOME, and the player may move
-		p.dirty |= dirtySession
-	}
-	if isUndone || missed {
-		frames = nil
-		missed = true
-		from = p.ownStream.Offset()
-	}
+	frames, missed := p.ownPushesForResume(s.resume.ownOffset)
+	from := p.ownStream.Offset() - uint64(len(frames))
 
 	p.repeatUnsavedPushes()
 	for _, view := range s.views {
@@ -347,7 +333,6 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 			p.requestTopicState(w, m.Topic)
 		}
 	}
-	p.endSetBackIfStatesAreSent()
 }
 
 // handleSocketClosed handles the end of the client's socket, or the client's BYE.

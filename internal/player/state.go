@@ -191,7 +191,7 @@ func (s *session) appendEncoded(b []byte) []byte {
 	// Each of the remaining values is omitted if it and all later ones are zero.
 	isDisplaced := s.isDisplaced && s.conn == 0
 	needsPlays := s.lastPlays.hasReplicatedState()
-	needsOpenedAt := s.openedAtMS != 0 || s.hasUndonePushes || needsPlays
+	needsOpenedAt := s.openedAtMS != 0 || needsPlays
 	needsDisplaced := isDisplaced || needsOpenedAt
 	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
@@ -214,9 +214,6 @@ func (s *session) appendEncoded(b []byte) []byte {
 	if needsOpenedAt {
 		b = wire.AppendInt(b, s.openedAtMS)
 	}
-	if s.hasUndonePushes {
-		b = s.detachPoint.Append(b)
-	}
 	if needsPlays {
 		b = s.lastPlays.appendEncoded(b)
 	}
@@ -231,10 +228,11 @@ func appendTopics(b []byte, topics []string) []byte {
 	return b
 }
 
-func parseSession(b []byte) (*session, bool) {
+// parseSession reads what appendEncoded has written. detachPoint is nil unless 0.5.0 has added one; see stream.ReadDetachPoint.
+func parseSession(b []byte) (s *session, detachPoint *uint64, good bool) {
 	c := wire.NewCursor(b)
-	s := &session{}
-	good := true
+	s = &session{}
+	good = true
 	text := func() string {
 		v, ok := c.Text()
 		good = good && ok
@@ -261,7 +259,7 @@ func parseSession(b []byte) (*session, bool) {
 
 	n, ok := c.Array()
 	if !ok || !good || n > len(b) { // not maxTopics: another version may have allowed more
-		return nil, false
+		return nil, nil, false
 	}
 	for range n {
 		s.topics = append(s.topics, text())
@@ -279,9 +277,11 @@ func parseSession(b []byte) (*session, bool) {
 	s.identity.Claims = string(claims)
 	s.isDisplaced, _ = c.Bool()
 	s.openedAtMS, _ = c.Int()
-	s.detachPoint, s.hasUndonePushes = stream.ReadDetachPoint(&c)
+	if firstReused, isPresent := stream.ReadDetachPoint(&c); isPresent {
+		detachPoint = new(firstReused)
+	}
 	s.lastPlays = readLastPlays(&c)
-	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
+	return s, detachPoint, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
 // HasSession reports whether a player's state has a session. That session must expire on time, even if its client never reconnects.

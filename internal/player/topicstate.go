@@ -2,7 +2,6 @@ package player
 
 import (
 	"slices"
-	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
@@ -43,50 +42,6 @@ func (p *Entity) giveRefToCast(c *clientCall) bool {
 	return len(p.session.openCalls) < MaxOpenCalls
 }
 
-// A partition that starts from the store may be missing the last second before a power cut. The session is then "set back": the player
-// parts may have lost calls that were acknowledged. So the client gets the current state of each topic that has a player part.
-
-func (p *Entity) startTerm() uint64 {
-	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm
-}
-
-func (p *Entity) isSetBack() bool { return p.session != nil && p.session.startTerm != p.startTerm() }
-
-func (p *Entity) needsStateAfterSetBack(topic string) bool {
-	return p.findPart(topic) != nil && p.isSetBack()
-}
-
-// detachIfSetBack is called for a restored entity. The detach point is persisted, because the player may move before its client returns.
-func (p *Entity) detachIfSetBack() {
-	if s := p.session; p.isSetBack() && !s.detachPoint.IsDetached() {
-		s.detachPoint.Detach(&p.ownStream)
-		s.hasUndonePushes = true
-		p.dirty |= dirtySession
-	}
-}
-
-// forceResumeIfSetBack is called for a restored entity. If the session may have lost acknowledged calls in a restart from the store, a
-// client whose socket is still open has to resume, to get the state of its topics.
-func (p *Entity) forceResumeIfSetBack(now time.Time) {
-	if !p.isSetBack() {
-		return
-	}
-
-	for _, topic := range p.session.topics {
-		if p.findPart(topic) != nil {
-			p.forceClientResume(now, topic)
-		}
-	}
-}
-
-func (p *Entity) endSetBackIfStatesAreSent() {
-	isStateRequest := func(o openCall) bool { return o.stateTopic != "" }
-	if p.isSetBack() && !slices.ContainsFunc(p.session.openCalls, isStateRequest) {
-		p.session.startTerm = p.startTerm()
-		p.dirty |= dirtySession
-	}
-}
-
 // requestTopicState requests the topic's state from the game. The reply goes to the client, see sendTopicState.
 func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.session.internalRefs++
@@ -116,7 +71,6 @@ func (p *Entity) sendTopicState(topic string, a *part.Reply) {
 		e := envelope.NewOut(p.session.conn, envelope.FlagState, wire.AppendPush(nil, topic, at, stateEvent, entity.ToMsgpack(a.Payload)))
 		e.OpenTopic(topic, at)
 		p.Outbox.ToNode(p.session.node, &e)
-		p.endSetBackIfStatesAreSent()
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flushToClient()
 		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil,

@@ -3,7 +3,6 @@ package room
 import (
 	"testing"
 
-	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 )
@@ -13,11 +12,8 @@ func TestFormats(t *testing.T) {
 	withTerm := roster{nodes: r.nodes, startTerm: 7}
 	m := member{session: "session", node: r.nodes[0], conn: 5, joinOffset: 1, seq: 2, joinRef: 4, attachOffset: 3,
 		isAwayForGame: true, hasMissed: true, group: "red"}
-	setBack := member{session: "session", node: r.nodes[0], isSetBack: true}
-	setBack.detachPoint.Detach(new(stream.Stream))
 	envelopetest.Golden(t, &storedRounds{}, &socketRange{},
 		envelopetest.Bytes{Name: "member", Encoded: m.appendEncoded(nil, r.nodes)},
 		envelopetest.Bytes{Name: "nodes", Encoded: r.appendEncodedNodes(nil)},
-		envelopetest.Bytes{Name: "nodes and start term", Encoded: withTerm.appendEncodedNodes(nil)},
-		envelopetest.Bytes{Name: "member who is set back", Encoded: setBack.appendEncoded(nil, r.nodes)})
+		envelopetest.Bytes{Name: "nodes and start term", Encoded: withTerm.appendEncodedNodes(nil)})
 }

@@ -6,7 +6,6 @@ import (
 
 	"gamed/internal/base/knob"
 	"gamed/internal/base/sched"
-	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -105,7 +104,7 @@ func (r *Entity) flushQueuedAttaches() {
 		return
 	}
 	for node, connByMember := range sched.Range(r.joinBatch.unattached) {
-		r.Outbox.ToNode(node, stream.Source{Topic: r.topic, Term: r.ownerTerm()}.AttachAll(node, connByMember, r.joinBatch.offset))
+		r.Outbox.ToNode(node, r.relayMessageBuilder().AttachAll(node, connByMember, r.joinBatch.offset))
 	}
 	clear(r.joinBatch.unattached)
 }

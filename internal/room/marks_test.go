@@ -26,7 +26,7 @@ func unmarkedReceivers(push sent, replicated state.Sections) (names []string) {
 		if !isMember || !isAddressed || name == push.Member() {
 			continue
 		}
-		if m, _ := parseMember(name, record, nodes); !m.gotTargetedPush {
+		if m, _, _ := parseMember(name, record, nodes); !m.gotTargetedPush {
 			names = append(names, name)
 		}
 	}

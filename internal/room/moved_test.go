@@ -63,7 +63,7 @@ func TestMember_KeepsGatewayAcrossMoves(t *testing.T) {
 
 		via(next, "cid", 1, "join")
 		nodes, _ := parseNodes(next.Copy()[state.GatewaysSection])
-		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
+		if m, _, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
 			t.Errorf("bob's gateway = %q among %d nodes, want gateway-of-bob among at most nodeSlotReuseThreshold", m.node.Name, len(nodes))
 		}
 	})

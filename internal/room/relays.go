@@ -1,7 +1,6 @@
 package room
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -46,7 +45,6 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 		hold = envelope.FlagHold | envelope.FlagMissed
 	}
 	if !m.isAttached {
-		r.rollCall.detachDroppedSockets(m.node)
 		r.markAttached(m)
 	}
 
@@ -215,7 +213,9 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	// A gateway resends HELLO until WELCOME comes, so this request may be a duplicate. The socket then stays attached to the stream, and the
 	// reply stays the same. Otherwise the room's current state could reach the client before older pushes that are still in flight. If the
 	// first Attach was lost, the next member list that the room sends to the relay (see rollCall) repairs that.
-	if m.isAttached && m.conn == request.Conn && m.node == request.Node {
+	isAttachedAlready := m.isAttached && m.conn == request.Conn && m.node == request.Node
+	needsStateNow := request.Seen == nil && !m.hasMissed // the player has started from the store since its first request
+	if isAttachedAlready && !needsStateNow {
 		if m.hasMissed {
 			reply.Flags = envelope.FlagMissed
 		}
@@ -229,14 +229,10 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
 	m.isAway = false
-	// The client may miss WELCOME, and resume from the same offset at the room's next owner.
-	if offset := cmp.Or(request.Seen, request.Reached); offset != nil {
-		m.isSetBack = m.detachPoint.IsUndone(*offset)
-	}
 	r.markPresent(w, m)
 
 	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join
-	missed := request.Seen == nil || m.isSetBack || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
+	missed := request.Seen == nil || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
 	if !missed {
 		from := max(*request.Seen, m.joinOffset)
 		var frames [][]byte
@@ -280,7 +276,6 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 		return
 	}
 
-	r.rollCall.precedeResend(node)
 	r.settlePendingInputs(w)
 	frames, missed := r.stream.Since(afterOffset)
 	from := r.stream.Offset() - uint64(len(frames))
@@ -323,14 +318,14 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	}
 }
 
-// ownerTerm returns the fencing token of the room's owner. Relays obey the owner with the largest term.
-func (r *Entity) ownerTerm() uint64 {
-	return r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
+func (r *Entity) relayMessageBuilder() stream.Source {
+	t, partition := r.deps.Replica.Router.Table(), shard.PartitionOf(r.Key)
+	return stream.Source{Topic: r.topic, Term: t.PartitionTerm[partition], StartTerm: t.Assignments[partition].StartTerm}
 }
 
 // relayMessageBuilderAfterFlush returns the builder of the next message to a relay. It first sends the queued requests to attach sockets to
 // the stream, because that message must not overtake them.
 func (r *Entity) relayMessageBuilderAfterFlush() stream.Source {
 	r.flushQueuedAttaches()
-	return stream.Source{Topic: r.topic, Term: r.ownerTerm()}
+	return r.relayMessageBuilder()
 }

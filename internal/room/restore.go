@@ -32,7 +32,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		r.deps.Log.Error("dropped corrupt table entries during restore", "key", r.Key, "entries", n)
 	}
 
-	r.restoreMembers(sections)
+	marked := r.restoreMembers(sections)
 	for _, player := range r.removals.load(w.Now(), sections) {
 		r.deps.Log.Error("dropped a corrupt removal during restore", "key", r.Key, "player", player)
 	}
@@ -42,7 +42,10 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.collector.load(w, sections[state.RoundsSection])
 	r.Load(w, sections)
 
-	hasLostSockets := r.dropSocketsIfSetBack(w)
+	r.jumpAfterStart()
+	for _, m := range marked {
+		r.putMemberSection(m)
+	}
 	r.rollCall.restartQueries(w.Now(), r.deps.Replica.Router.Table().Has)
 	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset()))) // relays that are behind ask for the rest
 	r.rollCall.send(func(envelope.NodeID) bool { return true })
@@ -51,9 +54,6 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	if r.members.Len() > 0 || r.standing.number != 0 {
 		r.Invoke(w, r.game, part.Handler{Kind: part.OnUpgrade}, func(c *part.Context) { r.game.Room.Upgrade(c) })
-	}
-	if hasLostSockets {
-		r.announceConnections(w)
 	}
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.standing.resend(w)
@@ -97,8 +97,9 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	}
 }
 
-// restoreMembers loads the members. Their relays are still there, and continue from where they are.
-func (r *Entity) restoreMembers(sections state.Sections) {
+// restoreMembers loads the members. Their relays are still there, and continue from where they are. It returns the members whose
+// records have a detach point of 0.5.0. Those make the stream jump, and must be recorded again so that it jumps only once.
+func (r *Entity) restoreMembers(sections state.Sections) (marked []*member) {
 	r.members.resetPerMessageState(nil)
 	list := make([]*member, 0, len(sections))
 	// The nodes stay in their order, because the records on the copies refer to their indexes.
@@ -106,13 +107,16 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 
 	for name, b := range sched.Range(sections) {
 		if player, ok := strings.CutPrefix(name, state.MemberPrefix); ok {
-			m, good := parseMember(player, b, r.members.nodes)
+			m, hasDetachPoint, good := parseMember(player, b, r.members.nodes)
 			if !good {
 				r.deps.Log.Error("dropped a corrupt member during restore", "key", r.Key, "player", player)
 				continue
 			}
 			m.size = len(name) + len(b)
 			list = append(list, m)
+			if hasDetachPoint {
+				marked = append(marked, m)
+			}
 		}
 	}
 
@@ -125,6 +129,11 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 			r.markAttached(m)
 		}
 	}
+
+	if len(marked) > 0 {
+		r.members.startTerm-- // the stream has not jumped for that start
+	}
+	return marked
 }
 
 // OnTableChanged implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get
@@ -162,49 +171,22 @@ func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeI
 				m.view = nil
 				m.transfer = nil
 				m.conn = 0
-				r.recordDetachPoint(m)
 			}
 		}
 	}
 	return hasLostSockets
 }
 
-// recordDetachPoint is called for a member whose socket is lost. One that is set back keeps a point that no resume was compared with yet.
-func (r *Entity) recordDetachPoint(m *member) {
-	switch {
-	case !m.isSetBack:
-		m.detachPoint.Detach(&r.stream)
-	case !m.detachPoint.IsDetached():
-		m.detachPoint.Detach(&r.stream)
-		r.putMemberSection(m)
-	}
-}
-
 func (r *Entity) startTerm() uint64 {
 	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].StartTerm
 }
 
-// dropSocketsIfSetBack makes all members resume if the room's partition has started from the store since they were recorded. The store may
-// lack the last pushes. New pushes then reuse their offsets, and relays and clients would discard them as duplicates.
-func (r *Entity) dropSocketsIfSetBack(w *shard.Worker) (hasLostSockets bool) {
-	if r.members.startTerm == 0 || r.members.startTerm == r.startTerm() {
-		return false
+// jumpAfterStart makes the stream jump if the room's partition has started from the store since the room last ran. The members are then too
+// far behind for a replay, and get the room's state.
+func (r *Entity) jumpAfterStart() {
+	hasHadMembers := len(r.members.nodes) > 0
+	if hasHadMembers && r.members.startTerm != r.startTerm() {
+		r.stream.Jump(&r.local.Change, r.members.startTerm, r.startTerm())
+		r.putGatewaysSection()
 	}
-
-	table := r.deps.Replica.Router.Table()
-	for n := range r.socketsByGateway.Keys() {
-		if table.Has(n) {
-			r.rollCall.sendEmpty(n)
-		}
-	}
-
-	hasLostSockets = r.dropSocketsExceptOn(w, func(envelope.NodeID) bool { return false })
-	for _, m := range r.members.order {
-		if !m.detachPoint.IsDetached() {
-			m.detachPoint.Detach(&r.stream)
-		}
-		m.isSetBack = true
-		r.putMemberSection(m)
-	}
-	return hasLostSockets
 }

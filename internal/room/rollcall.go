@@ -81,29 +81,6 @@ func (rc *rollCall) sendEmpty(node envelope.NodeID) {
 	r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
 }
 
-// detachDroppedSockets is called before a socket on gateway is attached. If the stream then returns to a gateway that was out of the table,
-// its relay must first remove the sockets that the room has dropped. They would get pushes beyond their [stream.DetachPoint], and their
-// clients would lose the replay when they resume.
-func (rc *rollCall) detachDroppedSockets(gateway envelope.NodeID) {
-	if rc.room.socketsByGateway.Get(gateway) == 0 && rc.hasDroppedSockets(gateway) {
-		rc.sendEmpty(gateway)
-	}
-}
-
-// precedeResend is called before pushes are resent to a gateway. Whatever lost the pushes may also have lost the roll call of
-// detachDroppedSockets, so the relay may still have sockets that must not get them.
-func (rc *rollCall) precedeResend(gateway envelope.NodeID) {
-	if rc.hasDroppedSockets(gateway) {
-		rc.send(func(n envelope.NodeID) bool { return n == gateway })
-	}
-}
-
-func (rc *rollCall) hasDroppedSockets(gateway envelope.NodeID) bool {
-	isAnyoneSocketless := rc.socketless.IsSet() || rc.absent.IsSet()
-	wasDropped := func(m *member) bool { return m != nil && m.conn == 0 && m.node == gateway }
-	return isAnyoneSocketless && slices.ContainsFunc(rc.room.members.order, wasDropped)
-}
-
 // handleUnsent schedules a retry for a page of the member list that was not sent to a node because a queue was full.
 func (rc *rollCall) handleUnsent(node envelope.NodeID, unsentPage *stream.RollCall) {
 	r := rc.room

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -208,43 +207,6 @@ func TestMember_QueriedWhenGatewayReturns(t *testing.T) {
 			t.Error("AskMember was retried after the resume")
 		}
 	})
-}
-
-// Bob's resume brings the stream back to a gateway that still has Ann's old socket. If she got pushes there, the room would take them for
-// pushes that a power cut undid, and refuse her the replay.
-func TestRollCall_PrecedesStreamToReturnedGateway(t *testing.T) {
-	for name, isBackInTable := range map[string]bool{"back in the table": true, "not yet in the table": false} {
-		t.Run(name, func(t *testing.T) {
-			run(t, func(t *testing.T, r *rig) {
-				r.deps.SessionTTL = time.Minute
-				for _, player := range []string{"ann", "bob", "cyn"} {
-					r.ok(player, "join", nil)
-				}
-				for _, isAlive := range []bool{false, isBackInTable} {
-					r.home(func(w *shard.Worker, h *Entity) {
-						h.OnTableChanged(w, func(n envelope.NodeID) bool { return isAlive || n != far })
-					})
-				}
-				resumeOn := func(player string, conn uint64) []sent {
-					r.Drain()
-					r.Post(resume(player, conn, new(uint64(0)), 0))
-					return slices.DeleteFunc(r.Drain(), func(s sent) bool { return s.Kind != envelope.RollCall && s.Kind != envelope.Attach })
-				}
-
-				if got := resumeOn("bob", 8); kinds(got) != "[roll-call→far attach→far]" || len(pageOf(got[0]).Conns) > 0 {
-					t.Errorf("the first resume sent %s, want an empty roll call and then Attach", kinds(got))
-				}
-				if got := kinds(resumeOn("cyn", 9)); got != "[attach→far]" {
-					t.Errorf("the second resume sent %s, want only Attach", got)
-				}
-
-				r.Post(*envelope.Pack(key, &stream.Resend{Node: far})) // all that was lost
-				if got := kinds(r.Drain()); !strings.HasPrefix(got, "[roll-call→far") {
-					t.Errorf("Resend caused %s, want a roll call first", got)
-				}
-			})
-		})
-	}
 }
 
 // The first Attach is lost, and the relay asks for the member. The state may still be in flight.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -24,16 +23,14 @@ type member struct {
 	conn            uint64          // the client's connection on node; 0: no socket
 	joinOffset      uint64          // the stream's offset at the join
 	attachOffset    uint64          // the client had the stream up to this offset when conn was attached
-	detachPoint     stream.DetachPoint
-	partition       uint16 // the partition of the player's key
-	index           int    // in roster.order
-	seq             uint64 // counts up; the order in which members joined
-	isAttached      bool   // the relay of node gives it the stream
-	isAway          bool   // the room has heard that the member's socket is closed, or has dropped it
-	isAwayForGame   bool   // isAway, as far as the game has been told
-	isNewlyAway     bool   // it has gone away since the last rollCall.queryAbsent
-	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
-	isSetBack       bool   // its client may have pushes that a start from the store undid. Only then detachPoint is persisted
+	partition       uint16          // the partition of the player's key
+	index           int             // in roster.order
+	seq             uint64          // counts up; the order in which members joined
+	isAttached      bool            // the relay of node gives it the stream
+	isAway          bool            // the room has heard that the member's socket is closed, or has dropped it
+	isAwayForGame   bool            // isAway, as far as the game has been told
+	isNewlyAway     bool            // it has gone away since the last rollCall.queryAbsent
+	hasMissed       bool            // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
 	size            int  // bytes of the member's state
 	gotTargetedPush bool // the member was sent a push outside the stream. Such a push is not replayed, so a resume ends with "state"
@@ -66,7 +63,7 @@ type roster struct {
 	awaited          int                       // the number of members whose attendance is awaited
 	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
 	nodes     []envelope.NodeID
-	startTerm uint64 // the partition's StartTerm when a member was last recorded; 0: unknown
+	startTerm uint64 // the partition's StartTerm when the room last ran with these nodes; see jumpAfterStart
 	size      int    // bytes of the members' states
 
 	groups smallmap.Map[string, *memberGroup] // the non-empty groups

@@ -21,14 +21,18 @@ const (
 )
 
 func (r *Entity) putMemberSection(m *member) {
-	if r.members.addNodeIfNew(m.node) || r.members.startTerm != r.startTerm() {
-		r.members.startTerm = r.startTerm()
-		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
-		r.local.Change.Put(state.GatewaysSection, r.local.Scratch)
+	if r.members.addNodeIfNew(m.node) {
+		r.putGatewaysSection()
 	}
 	r.local.Scratch = m.appendEncoded(r.local.Scratch[:0], r.members.nodes)
 	r.local.Change.Put(state.MemberPrefix+m.name, r.local.Scratch)
 	r.members.updateMemberSize(m, len(r.local.Scratch))
+}
+
+func (r *Entity) putGatewaysSection() {
+	r.members.startTerm = r.startTerm()
+	r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
+	r.local.Change.Put(state.GatewaysSection, r.local.Scratch)
 }
 
 // addNodeIfNew adds a node to the list if it is not there. wasAdded says whether it did.
@@ -62,7 +66,7 @@ func (r *roster) appendEncodedNodes(b []byte) []byte {
 	return b
 }
 
-// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry. 0.4.0 neither writes nor reads startTerm.
+// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry. startTerm is 0 in a record of 0.4.0.
 func parseNodes(b []byte) (nodes []envelope.NodeID, startTerm uint64) {
 	for c := wire.NewCursor(b); len(c.Rest()) > 0; {
 		if term, isLast := c.Uint(); isLast {
@@ -113,11 +117,8 @@ func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	if flags != 0 {
 		b = wire.AppendUint(b, flags)
 	}
-	if m.group != "" || m.isSetBack {
+	if m.group != "" {
 		b = wire.AppendStr(b, m.group)
-	}
-	if m.isSetBack {
-		b = m.detachPoint.Append(b)
 	}
 	return b
 }
@@ -129,9 +130,9 @@ const (
 	memberGotTargetedPush
 )
 
-func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool) {
+func parseMember(name string, b []byte, nodes []envelope.NodeID) (m *member, hasDetachPoint, good bool) {
 	c := wire.NewCursor(b)
-	good := true
+	good = true
 	text := func() []byte {
 		v, ok := c.Text()
 		good = good && ok
@@ -144,7 +145,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 		return v
 	}
 
-	m := &member{name: name, partition: shard.PartitionOf(envelope.PlayerPrefix + name)}
+	m = &member{name: name, partition: shard.PartitionOf(envelope.PlayerPrefix + name)}
 	if raw := c.Peek() == 0xc4; raw {
 		m.session = hex.EncodeToString(text())
 	} else {
@@ -176,8 +177,8 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	if len(c.Rest()) > 0 {
 		m.group = string(text())
 	}
-	m.detachPoint, m.isSetBack = stream.ReadDetachPoint(&c)
-	return m, good
+	_, hasDetachPoint = stream.ReadDetachPoint(&c)
+	return m, hasDetachPoint, good
 }
 
 // putDirtySections adds the dirty sections to a change.

@@ -90,54 +90,6 @@ func TestResume(t *testing.T) {
 	})
 }
 
-// Bob has push 2, which a start from the store undid. His first resume names no offset, and its gateway dies before he gets WELCOME.
-func TestResume_DetectsLostPushesAfterSecondLostGateway(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.ok("bob", "join", nil)
-		r.ok("ann", "say", text("kept"))
-		r.home(func(w *shard.Worker, h *Entity) {
-			h.beginMessage()
-			h.members.startTerm = h.startTerm() + 1
-			h.dropSocketsIfSetBack(w)
-			h.finishMessage(w)
-		})
-		r.resume("bob", 40, -1)
-		r.ok("ann", "say", text("new"))
-		r.home(func(w *shard.Worker, h *Entity) {
-			h.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
-		})
-
-		next := r.successor(r.Copy())
-		defer next.Close()
-		if a, _ := next.resume("bob", 41, 2); !a.Flags.Has(envelope.FlagMissed) {
-			t.Errorf("reply = %+v, want FlagMissed", a)
-		}
-	})
-}
-
-// A power cut rolls back push 2, which Bob has. Other pushes get the numbers 2 and 3 before he is back.
-func TestResume_DetectsLostPushes(t *testing.T) {
-	for seen, want := range map[int64]bool{1: false, 2: true} {
-		run(t, func(t *testing.T, r *rig) {
-			r.ok("bob", "join", nil)
-			r.ok("ann", "say", text("kept"))
-			next := r.successor(r.Copy())
-			defer next.Close()
-			next.home(func(w *shard.Worker, h *Entity) {
-				h.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
-			})
-			next.ok("ann", "say", text("new"))
-			next.ok("ann", "say", text("new"))
-			if a, _ := next.resume("bob", 40, seen); a.Flags.Has(envelope.FlagMissed) != want {
-				t.Errorf("seen %d: reply = %+v, want FlagMissed = %v", seen, a, want)
-			}
-			if a, _ := next.resume("bob", 41, 3); a.Flags.Has(envelope.FlagMissed) {
-				t.Error("a resume at the current offset has FlagMissed")
-			}
-		})
-	}
-}
-
 func TestLateGateway_CatchesUp(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "say", text("1"))

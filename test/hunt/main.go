@@ -51,6 +51,7 @@ var profiles = []profile{
 	{test: "TestSimAimed_Database", tags: few},
 	{test: "TestSimAimed_Swarm", tags: few},
 	{test: "TestSimAimed_Calls", tags: few},
+	{test: "TestSimAimed_Streams", tags: few},
 	{test: "TestSimAimed_Alarms", tags: few},
 	{test: "TestSimShow_CheatersAndFaults", tags: few},
 	{test: "TestSimConnections", tags: few},

@@ -13,7 +13,6 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/wire"
 	"gamed/protocol"
@@ -36,6 +35,7 @@ type client struct {
 	ref       uint64
 	open      []*call
 	offset    uint64            // last offset received in the lobby's stream
+	chain     *int64            // the checksum of the lobby's history that it knows; nil: none
 	isCutOff  bool              // its node has said so
 	heard     map[string]uint64 // the ref of each sender's last chat message
 	words     map[string]bool
@@ -49,10 +49,11 @@ type client struct {
 	joined   span          // the call with which it has joined the lobby
 	loginAt  time.Duration // when it began its session
 	pushedAt time.Duration // when it last got a push of the lobby's stream
-	missed   missedPushes
+	missedAt time.Duration // when it last got "state" instead of pushes; 0: never
 
-	startTerm  uint64 // of its player's partition, at the last WELCOME
-	wasSetBack bool   // that partition has started from the store between two WELCOMEs, and the "state" for that is due
+	ownOffset uint64 // last offset received in its own stream; 0: none, or a gap has made it void
+	hasOwnGap bool   // its own stream has had a gap or a jump, and the "state" for that is due
+	stateTerm uint64 // the StartTerm of its player's partition, when it last had the state of all its topics
 
 	awaitsState  bool   // WELCOME has reported the lobby as missed, so offset is void
 	resumedAfter uint64 // offset at the last HELLO
@@ -62,13 +63,6 @@ type client struct {
 	memberCount  int64  // lobby members, from the last reply to "who"
 
 	want, balance int64 // the expected balance, and the last one that the server reported
-}
-
-// missedPushes describes when a client last got "state" instead of pushes. The zero value means never.
-type missedPushes struct {
-	at          time.Duration
-	after       uint64 // the client's offset before
-	isDueToFork bool
 }
 
 // message is a line of the chat.
@@ -105,17 +99,6 @@ type conn struct {
 	closed        atomic.Bool
 	goaway        protocol.Code // that has closed it
 	ownOffset     uint64        // of the last push of the player's own stream that the client has read; 0: none
-}
-
-// checkOwnStream checks that a socket gets the pushes of its player's own stream without a gap. A fork may rewind that stream.
-func (k *conn) checkOwnStream(p wire.Push) {
-	if len(p.Topic) > 0 || p.Offset == 0 {
-		return
-	}
-	if k.ownOffset != 0 && p.Offset != k.ownOffset+1 && !k.w.hasForkSince(k.opened-staleTime) {
-		k.w.fail("%s received offset %d of its own stream after %d, want consecutive offsets", k.player, p.Offset, k.ownOffset)
-	}
-	k.ownOffset = p.Offset
 }
 
 func (w *world) newConn(player string, n *node) *conn {
@@ -275,8 +258,14 @@ func (c *client) connect(n *node) {
 		h.Ref = c.ref
 		c.resumedAfter = c.offset
 		h.Seen = []wire.Seen{{Topic: lobby, Offset: c.offset}}
-		if c.awaitsState || c.isCutOff {
+		if c.awaitsState {
 			h.Seen[0].Offset = wire.ForkedOffset
+		}
+		if c.ownOffset != 0 {
+			h.Seen = append(h.Seen, wire.Seen{Offset: c.ownOffset})
+		}
+		for i := 0; c.isCutOff && i < len(h.Seen); i++ {
+			h.Seen[i].Offset = wire.ForkedOffset
 		}
 	}
 
@@ -310,7 +299,7 @@ func (c *client) read() {
 		c.isCutOff = false
 		c.seesDegraded = f.Degraded
 		c.session = f.Session
-		c.noteStartTerm()
+		c.continueStreams(f)
 	}
 
 	for len(b) > 0 {
@@ -328,21 +317,13 @@ func (c *client) read() {
 			} else {
 				c.isCutOff = true
 			}
-		} else if ok {
+		} else if ok && len(p.Topic) == 0 && p.Offset != 0 {
 			k.checkOwnStream(p)
+			c.ownOffset = p.Offset
+			c.hasOwnGap = c.hasOwnGap || string(p.Event) == wire.EventOffsetReset
 		}
 		b = b[n:]
 	}
-}
-
-// noteStartTerm looks at all nodes' tables, because the gateway's may be old. A start from files can end long after its fork.
-func (c *client) noteStartTerm() {
-	latest := c.startTerm
-	for _, n := range c.w.slots {
-		latest = max(latest, n.machine.Table().Assignments[shard.PartitionOf(envelope.PlayerPrefix+c.name)].StartTerm)
-	}
-	c.wasSetBack = c.awaitsState && (c.wasSetBack || c.startTerm != 0 && latest != c.startTerm)
-	c.startTerm = latest
 }
 
 func (c *client) answered(r wire.Reply) {
@@ -386,6 +367,7 @@ func (c *client) answered(r wire.Reply) {
 		c.said = append(c.said, message{text: fmt.Sprint(c.name, " ", o.ref), during: span{from: o.made, until: c.w.now()}})
 	case o.event == "join":
 		c.joined = span{from: o.made, until: c.w.now()}
+		c.chain = nil // the reply has the room's state
 	case o.event == "balance":
 		c.balance = f.Int("balance")
 	default:
@@ -427,6 +409,7 @@ func (c *client) pushed(p wire.Push) {
 	}
 
 	c.logf("push %d %s", p.Offset, p.Event)
+	c.checkChain(p)
 	before, isAcrossFork := c.offset, w.hasForkSince(c.pushedAt-staleTime)
 	c.offset, c.pushedAt = p.Offset, w.now()
 	if string(p.Event) == "state" {
@@ -434,6 +417,7 @@ func (c *client) pushed(p wire.Push) {
 			before = c.resumedAfter
 		}
 		c.awaitsState = false
+		c.stateTerm = c.latestStartTerm()
 		c.checkState(before, isAcrossFork)
 		return
 	}
@@ -447,16 +431,14 @@ func (c *client) pushed(p wire.Push) {
 	}
 }
 
-// checkState checks that a fork or the length of the history explains why the client gets "state" instead of the pushes after an offset.
+// checkState checks that a gap or a fork explains why the client gets "state" instead of the pushes after an offset.
 func (c *client) checkState(after uint64, isAcrossFork bool) {
 	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
-	seemsUndone := c.missed.isDueToFork && after == c.missed.after // a room remembers an offset that a fork undid
-	isDueToFork := isAcrossFork || seemsUndone
-	if !isBeyondHistory && !isDueToFork && !c.wasSetBack {
+	if !isBeyondHistory && !isAcrossFork && !c.hasOwnGap {
 		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)
 	}
-	c.missed = missedPushes{at: c.w.now(), after: after, isDueToFork: isDueToFork}
-	c.wasSetBack = false
+	c.missedAt = c.w.now()
+	c.hasOwnGap = false
 }
 
 func (c *client) checkOrder(word string) {
@@ -481,11 +463,11 @@ func (c *client) wasSaidNearFork(word string, ref uint64) bool {
 
 // hasLost reports whether an acknowledged message has not arrived, and neither "state" nor a fork explains that.
 func (c *client) hasLost(m message) bool {
-	isReplacedByState := m.during.from < c.missed.at
+	isReplacedByState := m.during.from < c.missedAt
 	return !c.words[m.text] && !c.isVisitor && !isReplacedByState && !c.w.forks.overlap(m.during) && !c.mayHaveLostSeat()
 }
 
 // mayHaveLostSeat reports whether a fork may have undone the client's join of the lobby.
 func (c *client) mayHaveLostSeat() bool { return c.w.forks.overlap(c.joined) }
 
-func (c *client) hasMissed() bool { return c.missed.at != 0 }
+func (c *client) hasMissed() bool { return c.missedAt != 0 }

@@ -35,6 +35,20 @@ func TestSimAimed(t *testing.T) {
 	})
 }
 
+// TestSimAimed_Streams lets the store fall behind what clients have seen, while they lose sockets. With more nodes than holders, a room or a
+// player also starts from the store alone, and its clients' sockets stay open.
+func TestSimAimed_Streams(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.buildAimed(layout{nodes: pick(r, 3, 4, 5), copies: 1, kind: pick(r, kinds[1:]...), isAvailable: r.IntN(4) == 0, members: 8})
+		w.callOdds = 12
+
+		losses := subset(r, "cut-power", "kill-holders A", "kill-holders A dark", "split")
+		others := subset(r, "store-down A", "sleep TIME", "sleep 200ms", "move A", "kill A", "lose A B", "pause")
+		w.makeFaults(slices.Concat(losses, others, []string{"cut-power", "sleep TIME"}), 6)
+	})
+}
+
 // TestSimAimed_Disks has the default cluster with files. Its disks stall, so that durable changes wait through other faults.
 func TestSimAimed_Disks(t *testing.T) {
 	aimedSeeds(t, func(w *world) {

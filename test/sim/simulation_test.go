@@ -252,6 +252,9 @@ func (w *world) wrong() string {
 		if c.balance < c.want || c.balance > c.want+c.unknown {
 			return fmt.Sprintf("balance of %s = %d, want %d plus at most %d unacknowledged", c.name, c.balance, c.want, c.unknown)
 		}
+		if c.isStateDue() {
+			return c.name + " has received no state since its player started from the store"
+		}
 		if wrong := c.wrongInShop(); wrong != "" {
 			return wrong
 		}

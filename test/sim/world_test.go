@@ -284,6 +284,7 @@ func (w *world) start(slot int) {
 	for _, g := range catalog.Of(append(slices.Concat(games.All(), w.games), w.shop(), workGame, auctionGame, estateGame, denGame)...) {
 		all[g.Name] = &g
 	}
+	chainLobby(all["chat"])
 
 	var err error
 	if n.machine, err = consensus.New(cfg); err != nil {

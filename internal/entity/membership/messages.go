@@ -24,10 +24,6 @@ type Resume struct {
 	Conn      uint64          `msgpack:"conn"`
 	Seen      *uint64         `msgpack:"seen"`       // the client has the stream up to here; nil: it did not say
 	MaxReplay int             `msgpack:"max_replay"` // bytes; 0: the whole history
-
-	// Reached replaces Seen for a client that named its offset, but has to get the topic's state anyway. It tells the room whether that
-	// client has pushes that a power cut undid. Without it the room judges by the next resume, and may send a needless state.
-	Reached *uint64 `msgpack:"reached,omitempty"`
 }
 
 // Kind implements envelope.Message.

@@ -14,7 +14,13 @@ const MaxBytes = 64 << 10
 // MaxPushes limits the length of a history.
 var MaxPushes = knob.New("stream: pushes in the history", 64, 4)
 
-// Stream numbers pushes from 1 without gaps, and keeps the last ones as whole frames. The zero value is a new stream.
+// Stream numbers pushes from 1, and keeps the last ones as whole frames. The zero value is a new stream.
+//
+// Invariants:
+//   - An offset names one push, as far as any client can see. The entity calls [Stream.Jump] when that is in doubt. So a client's offset
+//     is all the evidence of a gap, and the servers remember nothing about what a client may have seen.
+//   - frames are the pushes from First() to offset, with consecutive offsets. Only Jump and Skip leave offsets out, and both clear frames.
+//   - bytes is the size of frames, and at most MaxBytes.
 type Stream struct {
 	offset uint64
 	frames [][]byte // oldest first

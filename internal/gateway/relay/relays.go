@@ -117,7 +117,7 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	if err := box.PutSized(it, hash, len(e.Payload)+int(unsafe.Sizeof(it)), maxBytes); err != nil {
 		rs.countLost()
 		if e.Offset != 0 {
-			rs.enqueueGapNotice(box, strings.Clone(e.Topic), e.Offset, e.Term)
+			rs.enqueueGapNotice(box, stream.SourceOf(e), e.Offset)
 		}
 	}
 }
@@ -132,13 +132,13 @@ func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
 
 // enqueueGapNotice tells the relay that a push was lost because the relay's mailbox was full. The relay then asks the room to resend the
 // push, even if no later push shows the gap. At most one such message is queued for each topic.
-func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], topic string, offset, term uint64) {
+func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], source stream.Source, offset uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if !rs.gaps[topic] {
-		rs.gaps[topic] = true
-		e := stream.Source{Topic: topic, Term: term}.Position(offset)
-		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
+	if !rs.gaps[source.Topic] {
+		source.Topic = strings.Clone(source.Topic)
+		rs.gaps[source.Topic] = true
+		_ = box.PutAlways(relayItem{env: source.Position(offset)}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
@@ -167,6 +167,12 @@ func (rs *Relays) RequestResends(matches func(topic string) bool) {
 			r.requestResendFromRoom(rl)
 		}
 	})
+}
+
+// DropStaleTopics makes the clients of rooms that have started from the store resume. Such a room may not know their sockets any more, so
+// it cannot tell them. startTermOf returns the StartTerm of a topic's partition.
+func (rs *Relays) DropStaleTopics(startTermOf func(topic string) uint64) {
+	rs.visitTopics(func(r *relayWorker, rl *topicRelay) { r.dropTopicIfStale(rl, startTermOf(rl.topic)) })
 }
 
 // EachTopic calls f for each topic and the connections that get it, on the relays' goroutines. It does not wait; see AfterQueued.

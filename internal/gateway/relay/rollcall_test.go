@@ -65,6 +65,30 @@ func TestRelay_RequestsMissingMembers(t *testing.T) {
 	})
 }
 
+// The store has lost the room with its members. A new room of that topic reaches Ann's offset.
+func TestRelay_DropsTopicOfEarlierStart(t *testing.T) {
+	source := stream.Source{Topic: topic, Term: 9, StartTerm: 8}
+	for name, hear := range map[string]func(*Relays){
+		"from a push":    func(*Relays) {},
+		"from the table": func(rs *Relays) { rs.DropStaleTopics(func(string) uint64 { return source.StartTerm }) },
+	} {
+		relayed(t, func(t *testing.T, batch *gate) {
+			ann := batch.attach("ann", 1, 4)
+			hear(batch.relays)
+			synctest.Wait()
+			if isSentAway := ann.away != nil; isSentAway != (name == "from the table") {
+				t.Errorf("%s: before the push, Ann is sent away = %v", name, isSentAway)
+			}
+
+			batch.relays.Handle(new(source.Push(5, wire.AppendPush(nil, topic, 5, "said", nil))))
+			ann.want()
+			if ann.away == nil {
+				t.Errorf("%s: Ann's socket is open, want GOAWAY", name)
+			}
+		})
+	}
+}
+
 func TestRelay_StopsRequestingNonMembers(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		batch.mu.Lock()

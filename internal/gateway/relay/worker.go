@@ -166,7 +166,7 @@ func (r *relayWorker) handleItem(it *relayItem) {
 	case r.checkAndUpdateTerm(&it.env):
 	case it.env.Kind == envelope.RollCall:
 		envelope.Open(&it.env, func(page *stream.RollCall) {
-			r.reconcileMembers(stream.Source{Topic: it.env.Topic, Term: it.env.Term}, page)
+			r.reconcileMembers(stream.SourceOf(&it.env), page)
 		})
 	case it.env.Kind == envelope.Attach:
 		r.attachMember(&it.env)
@@ -218,8 +218,30 @@ func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
 		return true
 	}
 
+	r.dropTopicIfStale(rl, e.FromTerm)
 	rl.term = e.Term
 	return false
+}
+
+// dropTopicIfStale closes the sockets of a topic whose room has started from the store since the relay last heard of it. A room that the
+// store has lost altogether does not jump, but numbers its pushes from 1 again.
+func (r *relayWorker) dropTopicIfStale(rl *topicRelay, startTerm uint64) {
+	if rl.term >= startTerm {
+		return
+	}
+
+	r.flushBatch()
+	for _, sub := range slices.Clone(rl.order) {
+		r.sendAway(rl, sub, rl.topic+" has started from the store: resume the session")
+		r.removeSubscription(sub.conn, rl.topic)
+		r.removeMemberAndEmptyTopic(rl, sub.name, sub.conn)
+	}
+}
+
+// sendAway makes a member's client resume. A play clock waits for it.
+func (r *relayWorker) sendAway(rl *topicRelay, sub *subscriber, reason string) {
+	r.noteEndedSocket(rl.topic, sub.name, sub.conn, true)
+	sub.sink.Goaway(protocol.CodeUnavailable, reason, 0)
 }
 
 func (r *relayWorker) attachMember(e *envelope.Envelope) {
@@ -508,8 +530,7 @@ func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	r.markDeliveredUpTo(rl, upTo)
 	for _, sub := range sched.Range(rl.members) {
 		if sub.hasUpTo < upTo {
-			r.noteEndedSocket(rl.topic, sub.name, sub.conn, true)
-			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+rl.topic+" were lost in transit: resume the session", 0)
+			r.sendAway(rl, sub, "pushes of "+rl.topic+" were lost in transit: resume the session")
 		}
 	}
 }

@@ -19,7 +19,7 @@ type ShowRecord struct {
 	// second, so pushes may be missing or come again, and new sessions may be lost. It excuses nothing else.
 	HasPowerCut bool
 	// FollowsPowerCut means that there was one in an earlier show of this room. A member of that time may get "state" instead of a replay
-	// once more, because the room cannot tell whether the offset of its next resume is one that the power cut undid.
+	// once more, and the push offset_reset.
 	FollowsPowerCut bool
 	Resumes         int // how often the host resumed the show after a long outage had paused it
 	// Stopped contains the nodes that were paused for a while.
@@ -206,7 +206,7 @@ func (r *ShowRecord) timings() map[int]questionTiming {
 
 // Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
 func (r *ShowRecord) Summary() (questions int, winners, share int64, spread measure.Latency) {
-	type key struct { // after a power cut an offset may have had two pushes
+	type key struct { // after a power cut, 0.5.0 may give an offset to two pushes
 		event  string
 		offset uint64
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"gamed/client"
+	"gamed/internal/wire"
 )
 
 // showPush is a decoded push of the room's stream.
@@ -88,6 +89,9 @@ func (j *showJudge) checkAndMergeStreams() {
 				maySkip = false
 				next[v.Topic] = v.Offset + 1
 			}
+			if j.FollowsPowerCut && v.Topic == "" && v.Event == wire.EventOffsetReset {
+				want = v.Offset
+			}
 			if v.Offset == 0 || !known || v.Event == "state" { // "state" repeats an offset; the next push reveals any gap
 				continue
 			}
@@ -131,8 +135,8 @@ func (j *showJudge) checkAndMergeStreams() {
 	}
 }
 
-// offsetsLostByBranch returns how far each branch's offsets are behind the highest. Each branch numbers its own pushes, and a power cut in
-// an earlier show may have undone more of them in one than in another.
+// offsetsLostByBranch returns how far each branch's offsets are behind the highest. Each branch numbers its own pushes, and after a power cut
+// in an earlier show, each has jumped by a different distance.
 func (j *showJudge) offsetsLostByBranch() map[string]uint64 {
 	if !j.FollowsPowerCut {
 		return nil

@@ -285,6 +285,13 @@ func (h *Harness) TakeOver(sections state.Sections) {
 	h.settle(h.Workers.Restore(h.opt.Key, sections))
 }
 
+// SetStartTerm says that this table has last started all partitions from the store. Call it before TakeOver.
+func (h *Harness) SetStartTerm(term uint64) {
+	for p := range h.Table().Assignments {
+		h.Table().Assignments[p].StartTerm = term
+	}
+}
+
 // settle fails the test after an error. Otherwise it waits until the entity is idle.
 func (h *Harness) settle(err error) {
 	h.tb.Helper()

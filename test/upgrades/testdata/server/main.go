@@ -1,5 +1,6 @@
 // Command server is a studio's program that the tests compile with both releases, so it may use only the predecessor's API.
-// It adds the game "alarm", because no built-in game sets a timer in a player part, and "world" for large views.
+// It adds the game "alarm", because no built-in game sets a timer in a player part,
+// "echo" for a player's own stream, and "world" for large views.
 package main
 
 import (
@@ -44,6 +45,15 @@ var rings = game.Game{
 	),
 }
 
+const echoPush game.Event[game.None] = "echo"
+
+var echo = game.Game{Name: "echo", Pushes: game.Pushes{echoPush}, Player: game.PlayerOf(
+	game.On("call", func(_ *struct{}, c *game.PlayerContext, _ game.None) (game.None, error) {
+		c.Push(echoPush, game.None{})
+		return game.None{}, nil
+	}),
+)}
+
 type world struct{ Tiles []string }
 
 // worlds has views of any size.
@@ -56,5 +66,5 @@ var worlds = game.Game{Name: "world", Room: game.RoomOf(
 )}
 
 func main() {
-	gamed.MainWith(gamed.Options{Games: games.With(alarm, rings, worlds), Extensions: []gamed.Extension{show.New(show.Options{})}})
+	gamed.MainWith(gamed.Options{Games: games.With(alarm, rings, echo, worlds), Extensions: []gamed.Extension{show.New(show.Options{})}})
 }

@@ -1,0 +1,76 @@
+package room
+
+import (
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/internal/store/state"
+	"gamed/internal/wire"
+)
+
+// startedAt returns the room's owner in a partition that has last started from the store in this term.
+func (r *rig) startedAt(term uint64, stored state.Sections) *rig {
+	next := newRig(r.t)
+	r.t.Cleanup(next.Close)
+	next.ref = r.ref + 100*term
+	next.SetStartTerm(term)
+	next.TakeOver(stored)
+	return next
+}
+
+// resumeBob reports whether Bob has missed pushes, and the offset from which he gets the stream.
+func (r *rig) resumeBob(conn uint64, seen int64) (hasMissed bool, offset int64) {
+	r.t.Helper()
+	reply, attach := r.resume("bob", conn, seen)
+	return reply.Flags.Has(envelope.FlagMissed), int64(attach.Offset)
+}
+
+// A power cut undoes push 2, which Bob has. Others push before he is back, he loses socket after socket, and the room moves.
+func TestJump_EarlierReaderGetsState(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.ok("ann", "say", text("kept"))
+		owner := r.startedAt(5, r.Copy())
+		owner.ok("ann", "say", text("new"))
+		owner.ok("ann", "say", text("new"))
+
+		var offset int64
+		for conn := range uint64(3) {
+			var hasMissed bool
+			if hasMissed, offset = owner.resumeBob(40+conn, 2); !hasMissed {
+				t.Errorf("resume %d from offset 2 has missed nothing, want state", conn+1)
+			}
+			owner = owner.startedAt(5, owner.Copy())
+		}
+		if hasMissed, _ := owner.resumeBob(50, offset); hasMissed {
+			t.Error("after a move, a resume from the new offset has missed pushes; want no second jump")
+		}
+	})
+}
+
+func TestJump_OnceForDetachPoint(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.SetStartTerm(5)
+		r.ok("bob", "join", nil)
+		r.ok("ann", "say", text("reuses an offset"))
+		stored := r.Copy()
+		bob := state.MemberPrefix + "bob"
+		stored[bob] = wire.AppendUint(wire.AppendUint(wire.AppendStr(stored[bob], ""), 1), 0) // as 0.5.0 writes it
+
+		owner := r.startedAt(5, r.startedAt(5, stored).Copy())
+		if hasMissed, offset := owner.resumeBob(40, 1); !hasMissed || offset>>32 != 1 {
+			t.Errorf("after two moves, Bob has missed pushes = %v at offset %#x; want true, after one jump", hasMissed, offset)
+		}
+	})
+}
+
+// Bob's player starts from the store while his gateway repeats HELLO. The first request has been answered with a replay.
+func TestResume_RepeatMayAskForState(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.resume("bob", 40, 0)
+		if reply, _ := r.resume("bob", 40, -1); !reply.Flags.Has(envelope.FlagMissed) {
+			t.Errorf("reply = %+v, want FlagMissed", reply)
+		}
+	})
+}
