@@ -79,6 +79,12 @@ func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
 		return shard.ErrNoLink
 	}
 
+	if l.isCutOff.Load() && e.Kind.CarriesStreams() {
+		marked := *e // the caller may send it again after the network has healed
+		marked.Flags |= envelope.FlagCutOff
+		e = &marked
+	}
+
 	err := l.opt.Cluster.Send(to, e)
 	switch {
 	case err == nil:

@@ -17,6 +17,14 @@ import (
 // Receive handles a message from another node. e and its bytes are valid only during the call.
 func (c *Core) Receive(from shard.NodeID, e *envelope.Envelope) {
 	c.received.Add(e.Kind)
+	if e.Flags.Has(envelope.FlagCutOff) {
+		// The sender uses offsets that the majority gives to other pushes, and this node's clients have not got cutOffPush.
+		if !c.Router.Table().IsCutOff {
+			return
+		}
+		e.Flags &^= envelope.FlagCutOff
+	}
+
 	switch {
 	case e.Kind == envelope.Replicate, e.Kind == envelope.Confirm, e.Kind == envelope.Sync:
 		c.Partitions.Receive(from, e)

@@ -59,6 +59,13 @@ func (c *Core) Install(t *shard.Table) {
 	}
 
 	c.Relays.DropStaleTopics(func(topic string) uint64 { return t.Assignments[shard.PartitionOf(envelope.RoomKey(topic))].StartTerm })
+	if t.IsCutOff && !old.IsCutOff { // Receive has dropped the messages of the nodes that were cut off sooner
+		for _, node := range t.Nodes {
+			if node != c.Router.Self() {
+				c.Linked(node.Name)
+			}
+		}
+	}
 	c.resyncs.add(resync{partitions: partitionsOfRejoinedOwners(old, t, c.Router.Self())})
 	if t.IsDegraded() || t.IsCutOff {
 		c.setDegraded(true)

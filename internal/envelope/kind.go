@@ -178,6 +178,9 @@ func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 // ToRelay reports whether a room sends envelopes of this kind to its relays, which obey the owner with the highest term.
 func (k Kind) ToRelay() bool { return k >= Push && k <= RollCall || k == AskReceipt || k == Repair }
 
+// CarriesStreams reports whether envelopes of this kind can bring a push or an offset closer to a client.
+func (k Kind) CarriesStreams() bool { return k.ToEntity() || k.ToRelay() || k == Out }
+
 // IsCall reports whether the entity From retries such a message until it has a Reply.
 func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave || k == Dropped }
 

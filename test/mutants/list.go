@@ -165,6 +165,15 @@ var mutants = []mutant{
 		tests:   "TestJump_ClientKeepsEvidenceOfStart",
 	},
 	{
+		name:    "push-overtakes-cut-off-notice",
+		promise: "reach a connected member",
+		file:    "internal/core/receive.go",
+		old:     "if !c.Router.Table().IsCutOff {",
+		new:     "if false {",
+		folder:  "test/sim",
+		tests:   "TestSimStreams_ClientLeavesMinorityEarly",
+	},
+	{
 		name:    "retry-runs-again",
 		promise: "executed exactly once",
 		file:    "internal/player/calls.go",
