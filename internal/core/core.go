@@ -28,7 +28,6 @@ import (
 	"gamed/internal/base/logging"
 	"gamed/internal/base/logging/metric"
 	"gamed/internal/base/pending"
-	"gamed/internal/base/retry"
 	"gamed/internal/base/sched"
 	"gamed/internal/base/wait"
 	"gamed/internal/cluster/clock"
@@ -141,7 +140,6 @@ type Core struct {
 	evictedEarly, wakeUps            prometheus.Counter
 
 	installing     sync.Mutex      // held by Install, and while runPeriodicChecks derives degraded from the table
-	claims         retry.Timer     // due claimTime after a change of owners; guarded by installing
 	entities       int             // the last value of consensus.Load; used by Run alone
 	storeCondition store.Condition // the last value of consensus.StoreHealth; used by Run alone
 

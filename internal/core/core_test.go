@@ -211,16 +211,16 @@ func TestResync_ChecksSocketsOfPartitionsThatStartFromTheStore(t *testing.T) {
 	next := *old
 	next.Term++
 	next.Assignments[7].StartTerm = next.Term
-	if got := partitionsOfRejoinedOwners(old, &next, self); !got.Has(7) || got.Has(8) {
+	if got := partitionsThatMayHaveLostSockets(old, &next, self); !got.Has(7) || got.Has(8) {
 		t.Errorf("partitions 7 and 8 are checked = %v, %v; want true, false", got.Has(7), got.Has(8))
 	}
 }
 
-func TestResync_ChecksSocketsOfPartitionsWithoutOwner(t *testing.T) {
+func TestResync_ChecksAllSocketsAfterSkippedTable(t *testing.T) {
 	self := shard.NodeID{Name: "a", Boot: 1}
 	next := *shard.TableOf(3, self)
 	next.Assignments[7].Replicas = nil
-	if got := partitionsOfRejoinedOwners(shard.TableOf(1, self), next.Seal(), self); got.Len() != shard.Partitions {
+	if got := partitionsThatMayHaveLostSockets(shard.TableOf(1, self), next.Seal(), self); got.Len() != shard.Partitions {
 		t.Errorf("after a skipped table, %d partitions are checked, want all", got.Len())
 	}
 }

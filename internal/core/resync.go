@@ -26,13 +26,9 @@ type resyncQueue struct {
 
 // resync describes which messages may have been lost.
 type resync struct {
-	relinked     []string           // the nodes whose links were replaced
-	partitions   shard.PartitionSet // the partitions whose owners have to check this node's sockets
-	hasNewOwners bool               // partitions have moved, and their owners have had claimTime
+	relinked   []string           // the nodes whose links were replaced
+	partitions shard.PartitionSet // the partitions whose owners have to check this node's sockets
 }
-
-// claimTime is how long new owners get to ask about their players' sockets. Checking them all at once would double a failover's messages.
-const claimTime = 10 * time.Second
 
 func (q *resyncQueue) add(r resync) {
 	q.mu.Lock()
@@ -43,7 +39,6 @@ func (q *resyncQueue) add(r resync) {
 		}
 	}
 	q.pending.partitions.AddAll(&r.partitions)
-	q.pending.hasNewOwners = q.pending.hasNewOwners || r.hasNewOwners
 	wait.TrySignal(q.wake)
 }
 
@@ -55,26 +50,12 @@ func (q *resyncQueue) take() resync {
 	return r
 }
 
-// partitionsOfRejoinedOwners returns the partitions whose owners may have had a table without this node, or were out of the table
-// themselves. Such an owner believes that this node's sockets are gone, and only it knows whether they still belong to their sessions.
-func partitionsOfRejoinedOwners(old, t *shard.Table, self shard.NodeID) shard.PartitionSet {
-	if !t.Has(self) {
-		return shard.PartitionSet{}
-	}
-	mayHaveBeenOut := t.Term != old.Term+1 || !old.Has(self)
-	set := partitionsOf(t, func(owner shard.NodeID) bool { return mayHaveBeenOut || !old.Has(owner) })
+// partitionsThatMayHaveLostSockets returns the partitions whose players may not know their sockets on this node: a table has not listed
+// this node, or the partition has started from the store. A show waits for those players, so the audit would be too late.
+func partitionsThatMayHaveLostSockets(old, t *shard.Table, self shard.NodeID) (set shard.PartitionSet) {
+	mayHaveBeenOut := t.Term > old.Term+1 || !old.Has(self) || old.IsCutOff != t.IsCutOff
 	for partition := range uint16(shard.Partitions) {
-		if t.Assignments[partition].StartTerm > old.Term { // the store may lack a session, or have it from an owner that has dropped its socket
-			set.Add(partition)
-		}
-	}
-	return set
-}
-
-// partitionsOf includes the partitions without an owner, because any node may get them. Their checks are retried until then.
-func partitionsOf(t *shard.Table, matches func(owner shard.NodeID) bool) (set shard.PartitionSet) {
-	for partition := range uint16(shard.Partitions) {
-		if owner, ok := t.OwnerOf(partition); !ok || matches(owner) {
+		if t.Has(self) && (mayHaveBeenOut || t.Assignments[partition].StartTerm > old.Term) {
 			set.Add(partition)
 		}
 	}
@@ -86,10 +67,7 @@ func partitionsOf(t *shard.Table, matches func(owner shard.NodeID) bool) (set sh
 //   - The streams of pushes from the players and rooms on that node continue where they stopped.
 //   - Rooms and players on this node check the client sockets that they have on that node.
 func (c *Core) Linked(nodeName string) {
-	// A node that has played on while it was cut off has dropped this node's sockets. No agreed table shows that, and this node's table may
-	// not show which partitions it had then.
-	partitions := partitionsOf(c.Router.Table(), func(owner shard.NodeID) bool { return owner.Name == nodeName || c.opt.PlaysCutOff })
-	c.resyncs.add(resync{relinked: []string{nodeName}, partitions: partitions})
+	c.resyncs.add(resync{relinked: []string{nodeName}})
 }
 
 func (c *Core) resyncLoop(ctx context.Context) {
@@ -102,9 +80,6 @@ func (c *Core) resyncLoop(ctx context.Context) {
 		c.Gateway.Sweep(time.Now())
 		if !r.partitions.Empty() {
 			c.Gateway.CheckSockets(r.partitions)
-		}
-		if r.hasNewOwners {
-			c.Gateway.CheckUnclaimedSockets()
 		}
 		for _, name := range r.relinked {
 			c.resumeStreams(name)

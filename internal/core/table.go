@@ -49,9 +49,6 @@ func (c *Core) Install(t *shard.Table) {
 		c.releaseLostPartitions(t, change.Lost, nodesChanged || hasDiverged)
 		c.activateGainedPartitions(t, change, nodesChanged)
 		c.ownersTable.Store(t)
-		if !c.claims.IsSet() { // a node that flaps must not postpone the check for ever
-			c.claims.Set(time.Now().Add(claimTime))
-		}
 	}
 
 	if hasDiverged {
@@ -66,7 +63,7 @@ func (c *Core) Install(t *shard.Table) {
 			}
 		}
 	}
-	c.resyncs.add(resync{partitions: partitionsOfRejoinedOwners(old, t, c.Router.Self())})
+	c.resyncs.add(resync{partitions: partitionsThatMayHaveLostSockets(old, t, c.Router.Self())})
 	if t.IsDegraded() || t.IsCutOff {
 		c.setDegraded(true)
 	}
@@ -216,11 +213,6 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 
 	c.installing.Lock()
 	defer c.installing.Unlock()
-	if c.claims.IsDue(now) {
-		c.claims.Stop()
-		c.resyncs.add(resync{hasNewOwners: true})
-	}
-
 	switch t := c.Router.Table(); {
 	case c.Partitions.StoreFailure() != nil || c.StoreWriter.IsWriteOverdue():
 		c.setDegraded(true)

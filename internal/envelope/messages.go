@@ -29,7 +29,7 @@ func NewGone(player string, conn uint64, flags Flags) Envelope {
 }
 
 // NewSeen reports that a socket has received the player's own push stream up to offset, and wants the rest. age is the socket's age.
-// With FlagConfirm it wants an Out with FlagChecked.
+// With FlagConfirm, which only 0.5.0 sets, it wants an Out with FlagChecked.
 func NewSeen(player string, conn, offset uint64, age time.Duration) Envelope {
 	return Envelope{Kind: Seen, Key: player, Conn: conn, Offset: offset, Age: age}
 }

@@ -92,8 +92,6 @@ type socket struct {
 	wasSentAway     bool          // GoawayAll has disconnected it
 	isInPlay        bool          // the client must detect within seconds that this node has stopped responding
 	hello           *pendingHello // nil once HELLO has been answered
-	check           *socketCheck  // nil unless one awaits its reply
-	knownTo         uint64        // the term of the last owner that was sent a Hello or Seen of this socket
 	urgentReads     limit.Bucket
 	calls           openCalls
 	doubts          doubtfulCalls
@@ -253,13 +251,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		} else {
 			g.resendHelloIfStillOpen(sock, e.Ref)
 		}
-	case e.Flags.Has(envelope.FlagChecked):
-		sock.mu.Lock()
-		// Nodes that are cut off cannot catch up with each other's terms. All their clients resume when the network heals.
-		if sock.check != nil && (e.Ref >= sock.check.term || g.router.Table().IsCutOff) {
-			sock.check = nil
-		}
-		sock.mu.Unlock()
 	case e.Flags.Has(envelope.FlagRedirect):
 		g.redirect(sock, e.Alias(), string(e.Payload))
 	case e.Flags.Has(envelope.FlagWelcome):
@@ -267,7 +258,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		first := sock.hello != nil
 		if first {
 			sock.hello = nil
-			sock.knownTo = sock.route.term
 			sock.calls.resetAges(time.Now())
 			sock.own.setStartOffsetOnce(e.Offset)
 		}

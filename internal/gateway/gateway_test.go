@@ -209,19 +209,3 @@ func TestLogin_TimedFromArrival(t *testing.T) {
 		t.Errorf("login age = %v, want about 1h", age)
 	}
 }
-
-func TestSocketCheck_AcceptsOlderTermOnlyWhileCutOff(t *testing.T) {
-	for _, isCutOff := range []bool{false, true} {
-		r := &rig{t: t, link: 1}
-		g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
-		g.router.Install(&shard.Table{Term: 5, Nodes: []shard.NodeID{ownerA}, IsCutOff: isCutOff})
-		g.Hello(r, wire.Hello{})
-		sock := g.findSocket(1)
-		sock.check = &socketCheck{term: 5}
-
-		g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagChecked, Ref: 4})
-		if hasEnded := sock.check == nil; hasEnded != isCutOff {
-			t.Errorf("cut off = %v: the check has ended = %v, want the same", isCutOff, hasEnded)
-		}
-	}
-}

@@ -184,12 +184,9 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	if sock.hasEnded || sock.hello == nil && sock.check == nil && sock.calls.isIdle(now) {
+	if sock.hasEnded || sock.hello == nil && sock.calls.isIdle(now) {
 		g.busy.remove(sock)
 		return
-	}
-	if sock.check != nil && sock.check.timer.IsDue(now, g.pathOf(envelope.Seen, sock)) {
-		g.sendCheck(sock, now)
 	}
 
 	g.trackDoubts(now, sock, nil)

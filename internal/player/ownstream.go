@@ -145,8 +145,10 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	s.isGatewayInPlay = false // the in-play flag may have been lost too
 	p.bufferOwnPushesForClient(frames)
 
-	if e.Flags.Has(envelope.FlagConfirm) {
-		p.confirmSocket(w, s.node, s.conn)
+	if e.Flags.Has(envelope.FlagConfirm) { // a gateway of 0.5.0 asks until it has this reply
+		reply := envelope.NewOut(s.conn, envelope.FlagChecked, nil)
+		reply.Ref = p.deps.Replica.Router.Table().Term
+		p.Outbox.ToNode(s.node, &reply)
 	}
 }
 
@@ -166,21 +168,6 @@ func (p *Entity) closeStraySocket(now time.Time, e *envelope.Envelope) {
 }
 
 var replacedGoaway = wire.Goaway{Code: protocol.CodeReplaced, Reason: "the player logged in on another connection", RetryMS: -1}
-
-// confirmSocket replies to a gateway's check of the session's socket. It first lets the worker apply the tables that this node has
-// installed, because one of them may drop the socket.
-func (p *Entity) confirmSocket(w *shard.Worker, gateway envelope.NodeID, conn uint64) {
-	router := p.deps.Replica.Router
-	reply := envelope.NewOut(conn, envelope.FlagChecked, nil)
-	reply.Ref = router.Table().Term
-	w.Later(func(w *shard.Worker) {
-		w.WithEntity(p.Key, func(current shard.Entity) {
-			if current == p && p.IsConnectedVia(gateway.Name) && p.session.conn == conn {
-				_ = router.ToNode(gateway, &reply) // otherwise the gateway asks again
-			}
-		})
-	})
-}
 
 // HandleUnsentPushes handles pushes that could not be sent to the gateway of this connection. The gateway is asked what its socket has, and
 // gets the rest then.

@@ -177,11 +177,6 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	}
 
 	p.beginMessage()
-	if hasLostSocket && p.deps.Replica.Router.Table().IsCutOff {
-		// This table is not agreed, so the gateway may never see one like it. Its reply goes to the owner that it knows, which closes the
-		// socket unless it still belongs to the session there.
-		p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
-	}
 	if hasLostSocket {
 		s.isDisplaced = true
 		p.markDisconnected(w)

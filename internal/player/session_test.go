@@ -154,7 +154,7 @@ func TestResume_ReplaysOwnStream(t *testing.T) {
 		check(4, nil, false, wire.Seen{Topic: "", Offset: 3}) // nothing to replay
 
 		// the offset is beyond the end of the stream
-		check(5, []uint64{4}, true, wire.Seen{Topic: "", Offset: 4}) // only offset_reset
+		check(5, []uint64{4}, true, wire.Seen{Topic: "", Offset: 4})                                             // only offset_reset
 		check(6, []uint64{3, 4}, false, wire.Seen{Topic: "", Offset: 2}, wire.Seen{Topic: "rooms:x", Offset: 9}) // not joined: ignored
 		for n := range 70 {
 			r.send(6, push(10+n))
@@ -955,24 +955,4 @@ func TestJoin_OverClosedSocket(t *testing.T) {
 			}
 		})
 	}
-}
-
-// The gateway may have finished its own check of the socket just before this node was cut off.
-func TestCutOff_AsksGatewayAboutDroppedSocket(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.hello(1, "")
-		cut := entitytest.NewTable(1, here, envelope.NodeID{})
-		cut.IsCutOff = true
-		r.SetTable(cut)
-		r.Drain()
-		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, cut.Has) })
-		if asked := r.Take(func(s sent) bool { return s.Kind == envelope.AskSeen }); len(asked) != 1 {
-			t.Fatalf("AskSeen messages = %d, want 1", len(asked))
-		}
-
-		r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: 1, Node: far})
-		if closed := r.Take(func(s sent) bool { return s.Flags.Has(envelope.FlagClose) }); len(closed) != 1 {
-			t.Errorf("messages that close the socket = %d, want 1", len(closed))
-		}
-	})
 }

@@ -27,13 +27,8 @@ type rollCall struct {
 	room       *Entity
 	socketless resend.Timer      // the next query about members without a socket whose gateway is alive
 	absent     retry.Timer       // the next query about members who are away, or whose gateway is gone
-	periodic   retry.Timer       // the next periodic roll call
 	liveNodes  []envelope.NodeID // when a table last restarted the queries
 }
-
-// rollCallInterval is the time between two roll calls that also look for closed sockets. Only gateways of 0.4.0 need them, because those do
-// not take part in the audit.
-const rollCallInterval = 10 * time.Minute
 
 // rollCallPageSize is the number of members in one message.
 var rollCallPageSize = knob.New("room: page of a roll call", 2000, 1)
@@ -146,22 +141,14 @@ func (rc *rollCall) retry(now time.Time) {
 	if rc.socketless.IsDue(now, rc.path()) {
 		rc.querySocketless(now, rc.room.deps.Replica.Router.Table().Has)
 	}
-	if rc.periodic.IsDue(now) {
-		rc.periodic.Stop()
-		rc.sendPages(func(envelope.NodeID) bool { return true }, true)
-	}
 	if rc.absent.IsDue(now) {
 		rc.queryAbsent(now)
 	}
 }
 
-func (rc *rollCall) schedule(now time.Time, w retry.Waker) {
+func (rc *rollCall) schedule(w retry.Waker) {
 	rc.socketless.Schedule(w)
 	rc.absent.Schedule(w)
-	if !rc.periodic.IsSet() && rc.room.socketsByGateway.Len() > 0 && rc.room.deps.SessionTTL > 0 {
-		rc.periodic.Set(now.Add(rollCallInterval))
-	}
-	rc.periodic.Schedule(w)
 }
 
 // querySocketless queries the members without a socket whose gateway is alive. Example: the gateway was unreachable for a while, so the

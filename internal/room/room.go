@@ -260,7 +260,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.scheduleClockWakeUp(w)
 	r.positionTimer.Schedule(w)
 	r.removals.schedule(w)
-	r.rollCall.schedule(w.Now(), w)
+	r.rollCall.schedule(w)
 	r.receipts.schedule(w.Now(), w)
 	r.collector.schedule(w)
 	if !r.commitAt.IsZero() {

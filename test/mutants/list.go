@@ -138,15 +138,6 @@ var mutants = []mutant{
 		tests:   "TestBloomFilter",
 	},
 	{
-		name:    "replaced-socket-stays-open",
-		promise: "reach a connected member",
-		file:    "internal/core/resync.go",
-		old:     "c.Gateway.CheckUnclaimedSockets()",
-		new:     "",
-		folder:  "test/sim",
-		tests:   "TestSimSocketCheck_FindsReplacedSocket",
-	},
-	{
 		name:    "stream-reuses-offsets",
 		promise: "reach a connected member",
 		file:    "internal/room/restore.go",

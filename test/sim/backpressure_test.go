@@ -94,9 +94,10 @@ func TestSimPush_LostLatestIsRepaired(t *testing.T) {
 	})
 }
 
-// A room has a member whose entity knows nothing of it, as after a network partition in which the entity was set back.
+// A room has a member whose entity knows nothing of it, as after a network partition that has undone the entity's changes.
 func TestSimRollCall_RemovesUnknownMember(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
+		w.hasAudit = true
 		w.joinTicker(0, 0)
 		join := envelope.NewCall(envelope.Call, "player/ann", "ticker:a", part.Address{Topic: "ticker:a"}, "join", part.EmptyMap)
 		join.Flags = envelope.FlagClient
@@ -119,8 +120,9 @@ func TestSimRollCall_RemovesUnknownMember(t *testing.T) {
 
 // Owners drop the sockets of a node that is out of the table. When it is back, their replies to its checks are lost. The members on
 // that node only listen, so no call of theirs reveals the loss.
-func TestSimSocketCheck_SurvivesLostReply(t *testing.T) {
+func TestSimAudit_SurvivesLostReply(t *testing.T) {
 	seeds(t, 2, 20, func(w *world) {
+		w.hasAudit = true
 		phones := w.joinTicker(18, 1)
 		paused := w.slots[2]
 		hasSeen := make([]bool, len(phones))

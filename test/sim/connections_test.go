@@ -488,7 +488,6 @@ func TestSimFailover_OlderTabIsReplaced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			seeds(t, 1, 20, func(w *world) {
 				s := w.startDen(3, 0)
-				w.hasAudit = false
 				w.drops = isGoaway
 				older := s.ann.conn
 				s.ann.abandonSocket()

@@ -123,6 +123,7 @@ func (w *world) storesOf(key string) iter.Seq2[string, *storetest.Memory] {
 
 // checkSockets checks that every open socket belongs to a session. Otherwise a client that only listens would wait for ever.
 func (w *world) checkSockets() {
+	w.hasAudit = true
 	w.awaitEach(30*time.Second, func() (orphans []string) {
 		w.conns = slices.DeleteFunc(w.conns, func(k *conn) bool { return k.closed.Load() || k.node.dead })
 		newest := map[string]*conn{}

@@ -166,7 +166,7 @@ func TestSimTimer_UndoneIsReported(t *testing.T) {
 
 // A new owner is cut off for a moment, and drops the sockets of a paused gateway. When the gateway has its link again, its table still
 // names the owner before. No agreed table is ever without it.
-func TestSimSocketCheck_ReachesOwnerThatGatewayDoesNotKnow(t *testing.T) {
+func TestSimAudit_ReachesOwnerThatGatewayDoesNotKnow(t *testing.T) {
 	seeds(t, 4, 20, func(w *world) {
 		w.buildCluster(5, 1, false, "memory")
 		w.addSilentSockets()
@@ -247,7 +247,7 @@ func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
 }
 
 // The owner replicates a second login, and dies before its GOAWAY reaches the first socket, whose client only listens.
-func TestSimSocketCheck_FindsReplacedSocket(t *testing.T) {
+func TestSimAudit_FindsReplacedSocket(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.buildCluster(3, 0, true, "memory")
 		gateway := w.slots[1]
