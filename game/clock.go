@@ -8,7 +8,7 @@ import (
 	"gamed/internal/part/typed"
 )
 
-// This file has the room's play clock. docs/how-it-works/fairness.md explains how it extends deadlines, and when calls are cut off.
+// This file has the room's play clock. docs/how-it-works/fairness.md explains how it extends deadlines, and which calls are too late.
 
 // AfterPlay is [Context.After] on the play clock. Use it where a player loses something when the time is up. Calls that any node has
 // received before the time is up run before the timer's handler, and later calls run after it. After, AfterPlay and Cancel share one

@@ -37,7 +37,7 @@ func (w *World) answerClockProbe(node envelope.NodeID, probe *stoppage.ClockProb
 		return
 	}
 
-	probe.ApplyCutOffs(w.Now(), w.gate)
+	probe.ApplyClosingTimes(w.Now(), w.gate)
 	answer := stoppage.ClockReply{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
 	answer.HasStalled = w.Now().Before(w.outageUntil)
 	answer.Ended = slices.Clone(w.sentAway[probe.EndedAfter:])

@@ -43,7 +43,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
 	if to == localNode {
 		if a.IsFinal() {
-			w.gate.SetCutOff(w.Now(), a.Topic, a.Key(), a.Number, m.CutOff)
+			w.gate.SetClosingTime(w.Now(), a.Topic, a.Key(), a.Number, m.ClosingTime)
 		}
 		moving, attemptFails := w.injectCollectFault(a.Round)
 		isBehind := m.Standing > 0 && len(slices.DeleteFunc(w.local.Subscribers.Missing(a.Topic, a.Room, m.Standing), w.isSilenced)) > 0

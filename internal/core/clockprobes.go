@@ -18,7 +18,7 @@ import (
 // more than one.
 
 func (c *Core) queueClockProbe(m *stoppage.ClockProbe) {
-	m.ApplyCutOffs(time.Now(), c.gate)
+	m.ApplyClosingTimes(time.Now(), c.gate)
 	c.clockProbes.add(m.Topic, m)
 }
 

@@ -24,7 +24,7 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 		return
 	}
 	if c.IsFinal() {
-		l.gate.SetCutOff(time.Now(), c.Topic, c.Key(), c.Number, m.CutOff)
+		l.gate.SetClosingTime(time.Now(), c.Topic, c.Key(), c.Number, m.ClosingTime)
 	}
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }

@@ -150,9 +150,10 @@ func (r *Runtime) failureOutcome(a *part.Reply) *part.Outcome {
 var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
 		"the store is not available, and this change must be persisted; nothing was changed")
-	afterCutOff  = part.Failed(protocol.CodeBusy, 0, "the round is being counted")
-	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages are queued for an unreachable player or room")
-	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "the receiver is closed, and is still delivering its last messages")
+	afterClosingTime = part.Failed(protocol.CodeBusy, 0, "the round is being counted")
+	receiverFull     = part.Failed(protocol.CodeBusy, time.Second, "too many messages are queued for an unreachable player or room")
+	beingDeleted     = part.Failed(protocol.CodeBusy, 100*time.Millisecond,
+		"the receiver is closed, and is still delivering its last messages")
 )
 
 // errorReplyIfRollbackNeeded returns the reply if the handler of a call has to be rolled back, and otherwise nil.
@@ -160,7 +161,7 @@ func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Reply {
 	m := r.local.Context.Message
 	switch {
 	case out.IsParked:
-		return &afterCutOff
+		return &afterClosingTime
 	case out.Durable && (r.local.Context.IsUnsaved || r.deps.Replica.CheckStorable(r.Key) != nil):
 		return &noStore
 	case out.MayChange && out.Reply.Set && r.IsInDoubt(out.Reply.Code):

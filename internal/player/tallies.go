@@ -86,7 +86,7 @@ func (ps *partServices) isInClientCall() bool {
 }
 
 // parkUnlessFinal is called when a round has rejected an addition. If an outage may still extend the round's deadline, it rolls back the
-// client's call, to run it again later. See cutoff.go.
+// client's call, to run it again later. See latecalls.go.
 func (ps *partServices) parkUnlessFinal(topic, round string) {
 	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, ps.player.incarnationOf(topic).Qualify(round)) {
 		ps.park(prerequisite{event: tally.PollEvent, round: round})

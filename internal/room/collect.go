@@ -115,7 +115,7 @@ func (co *collector) start(w *shard.Worker, request part.TallyRequest) {
 	}
 }
 
-// restart is like start, for a round with a new cut-off (deadline). It discards the sums that were collected under a canceled cut-off.
+// restart is like start, for a round with a new closing time. It discards the sums that were collected under a canceled closing time.
 func (co *collector) restart(w *shard.Worker, request part.TallyRequest) {
 	delete(co.running, request)
 	co.start(w, request)
@@ -139,7 +139,7 @@ func (co *collector) ask(w *shard.Worker, request part.TallyRequest) {
 func (co *collector) askNode(node envelope.NodeID, request part.TallyRequest) {
 	m := tally.Collect{Attempt: co.attempt(request, co.running[request].attempt), Standing: co.room.standing.number}
 	if cd := co.countdown(request); cd != nil {
-		m.CutOff = cd.CutOffMS()
+		m.ClosingTime = cd.ClosingTimeMS()
 	}
 	co.room.Outbox.ToNode(node, envelope.Pack("", &m))
 }
@@ -223,7 +223,7 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	if c == nil || m.Attempt != co.attempt(request, c.attempt) || r.Quarantine.Remaining(w.Now()) > 0 {
 		return
 	}
-	if cd := co.countdown(request); cd != nil && !cd.IsExpired() { // an outage has canceled the cut-off
+	if cd := co.countdown(request); cd != nil && !cd.IsExpired() { // an outage has canceled the closing time
 		return
 	}
 	if m.OwnerTerm != c.term || r.deps.Replica.Router.Table().OwnerTerm != c.term {

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// lateCalls queues the clients' calls that were received after the deadline (cut-off) of a timer on the play clock, so that they run after
+// lateCalls queues the clients' calls that were received after the closing time of a timer on the play clock, so that they run after
 // the timer. They are as safe here as in the mailbox: their senders retry until they have a reply.
 type lateCalls struct {
 	queue []envelope.Envelope
@@ -74,7 +74,7 @@ func (l *lateCalls) take(isLate func(*envelope.Envelope) bool) (ready []envelope
 // isLate reports whether a gateway received the call after the deadline of a play timer that has not fired yet. The clock may be nil.
 func (c *playClock) isLate(call *envelope.Envelope) bool {
 	return c != nil && slices.ContainsFunc(c.Countdowns(), func(cd *stoppage.Countdown) bool {
-		return !cd.IsRound && !cd.CutOff.IsZero() && call.Received > cd.CutOffMS()
+		return !cd.IsRound && !cd.ClosingTime.IsZero() && call.Received > cd.ClosingTimeMS()
 	})
 }
 

@@ -24,7 +24,7 @@ func (r *Entity) parkPlayTimers(w *shard.Worker) {
 
 	for _, cd := range slices.Clone(r.clock.Countdowns()) {
 		// A countdown whose time is up stays on the clock, because late calls may be waiting for it.
-		if left := r.clock.Read(r.clusterTime(w), cd).Left; left > 0 && !cd.WasCutOff {
+		if left := r.clock.Read(r.clusterTime(w), cd).Left; left > 0 && !cd.HadClosingTime {
 			r.removeCountdown(cd.Key)
 			r.ParkTimer(w.Now(), cd.Name, left)
 		}

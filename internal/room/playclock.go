@@ -150,7 +150,7 @@ func (r *Entity) roundsWithoutTimeLeft() (rounds []string) {
 		return nil
 	}
 	for _, cd := range r.clock.Countdowns() {
-		if cd.IsRound && (cd.WasCutOff || cd.Played >= cd.Length) {
+		if cd.IsRound && (cd.HadClosingTime || cd.Played >= cd.Length) {
 			rounds = append(rounds, cd.Name)
 		}
 	}
@@ -276,11 +276,11 @@ func (r *Entity) beginClockProbe(w *shard.Worker) {
 	}
 
 	if !table.IsCutOff { // a minority must not reopen a round whose correct answer the majority may have published
-		clock.probe.CutOffs = clock.CutOffs()
+		clock.probe.ClosingTimes = clock.ClosingTimes()
 	}
 
 	// A player need not be a member to add to a round, and may be connected to any node then.
-	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.CutOffs) > 0
+	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.ClosingTimes) > 0
 	for _, node := range table.Nodes {
 		if asksAll || r.socketsByGateway.Get(node) > 0 || node == r.deps.Replica.Router.Self() {
 			clock.probe.pending[node] = true
@@ -354,7 +354,7 @@ func (r *Entity) confirmClockProbe(w *shard.Worker) {
 	clock.probe = openClockProbe{}
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 	expired := clock.Confirm(now, &probe.findings, r.probeInterval())
-	if !slices.Equal(clock.CutOffs(), probe.CutOffs) { // save it: the next owner must cancel a deadline that nodes enforce
+	if !slices.Equal(clock.ClosingTimes(), probe.ClosingTimes) { // save it: the next owner must cancel a deadline that nodes enforce
 		r.dirty |= dirtyClock
 	}
 	if !clock.IsAwaitingPlayers() {

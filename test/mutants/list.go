@@ -504,7 +504,7 @@ var mutants = []mutant{
 		old:     "e.From = r.Key",
 		new:     "_ = e",
 		folder:  "test/sim",
-		tests:   "TestSimCutOff_IgnoresDeferredCalls",
+		tests:   "TestSimClosingTime_IgnoresDeferredCalls",
 	},
 	{
 		name:    "settle-applies-to-later-handlers",

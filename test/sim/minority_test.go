@@ -48,7 +48,9 @@ func TestSimStreams_ClientLeavesMinorityEarly(t *testing.T) {
 		})
 		w.run(15*time.Second, func() bool {
 			for _, c := range w.clients {
-				isAhead := func(o *client) bool { return o.conn != nil && slices.Contains(majority, o.conn.node) && o.offset > c.offset }
+				isAhead := func(o *client) bool {
+					return o.conn != nil && slices.Contains(majority, o.conn.node) && o.offset > c.offset
+				}
 				if c.conn == nil && slices.ContainsFunc(w.clients, isAhead) {
 					c.connect(majority[0])
 				}

@@ -113,9 +113,9 @@ type storedClock struct {
 }
 
 type storedCountdown struct {
-	Key       stoppage.Key  `msgpack:"key"`
-	Length    time.Duration `msgpack:"length"`
-	WasCutOff bool          `msgpack:"was_cut_off"`
+	Key            stoppage.Key  `msgpack:"key"`
+	Length         time.Duration `msgpack:"length"`
+	HadClosingTime bool          `msgpack:"was_cut_off"`
 }
 
 func parseClock(section []byte) (clock storedClock) {

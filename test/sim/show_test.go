@@ -324,7 +324,7 @@ func (s *liveShow) checkResult(result *shown, sentAt time.Duration) {
 	if stopped > s.outages+2*s.probeTime() {
 		s.w.fail("question %d: stoppage time = %v, want at most %v", result.Q, stopped, s.outages+2*s.probeTime())
 	}
-	// Four probes until the cut-off. Then barriers, the sum, the ranking, and each of those two on its way through the lead.
+	// Four probes until the closing time. Then barriers, the sum, the ranking, and each of those two on its way through the lead.
 	if took > questionTime+gracePeriod+s.outages+12*s.probeTime() {
 		s.w.fail("question %d took %v, more than its time limit, grace period and outages allow", result.Q, took)
 	}

@@ -48,7 +48,7 @@ func Upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
 	return w, nil
 }
 
-// Write sends whole frames, each as one message. It drops a frame that is cut off.
+// Write sends whole frames, each as one message. It drops a frame that is truncated.
 func (w *webSocket) Write(frames []byte) (int, error) {
 	var out bytes.Buffer
 	for rest := frames; len(rest) >= wire.LengthSize; {

@@ -68,8 +68,8 @@ type Countdown struct {
 	Length           time.Duration
 	Played, Stoppage time.Duration      // up to Clock.bookedUntil
 	Excused          shard.PartitionSet // partitions that had no owner while time was played
-	CutOff           time.Time          // calls that a gateway reads after this time do not count; zero if none is in force
-	WasCutOff        bool               // it has had a cut-off, so nodes may still enforce one that was canceled
+	ClosingTime      time.Time          // calls that a gateway reads after this time do not count; zero if none is in force
+	HadClosingTime   bool               // it has had a closing time, so nodes may still enforce one that was canceled
 
 	phase                  countdownPhase
 	openingLag, slowestLag time.Duration // both are included in Stoppage
@@ -81,16 +81,16 @@ const (
 	started countdownPhase = iota // no probe has been sent since the start
 	opening                       // the first probe is in flight
 	running
-	closing  // the time is up, and the probe that sets the cut-off is in flight
-	settling // it waits for the calls from before the cut-off
+	closing  // the time is up, and the probe that sets the closing time is in flight
+	settling // it waits for the calls from before the closing time
 	expired
 )
 
 // IsExpired reports whether Clock.Confirm has returned the countdown, and no outage has canceled that.
 func (cd *Countdown) IsExpired() bool { return cd.phase == expired }
 
-// CutOffMS returns CutOff in the unit of envelope.Envelope.Received, or 0.
-func (cd *Countdown) CutOffMS() uint64 { return uint64(max(cd.CutOff.UnixMilli(), 0)) }
+// ClosingTimeMS returns ClosingTime in the unit of envelope.Envelope.Received, or 0.
+func (cd *Countdown) ClosingTimeMS() uint64 { return uint64(max(cd.ClosingTime.UnixMilli(), 0)) }
 
 // play accounts for elapsed time without an outage, of which lag was spent waiting for a probe.
 func (cd *Countdown) play(elapsed, lag time.Duration) {
@@ -116,12 +116,12 @@ func (cd *Countdown) advance(now time.Time, found *Findings) {
 	}
 	if cd.phase == closing {
 		cd.phase = settling
-		cd.CutOff = found.ReadUntil
-		cd.WasCutOff = true
+		cd.ClosingTime = found.ReadUntil
+		cd.HadClosingTime = true
 	}
 
-	hasOpenCall := !found.OldestOpenCall.IsZero() && !found.OldestOpenCall.After(cd.CutOff)
-	if cd.phase == settling && (!hasOpenCall || now.Sub(cd.CutOff) >= timing.InputTimeout) {
+	hasOpenCall := !found.OldestOpenCall.IsZero() && !found.OldestOpenCall.After(cd.ClosingTime)
+	if cd.phase == settling && (!hasOpenCall || now.Sub(cd.ClosingTime) >= timing.InputTimeout) {
 		cd.phase = expired
 	}
 }
@@ -208,7 +208,7 @@ func (c *Clock) WaitingSince(now time.Time) time.Time {
 	since := now.Add(-c.Delay(now))
 	for _, cd := range c.countdowns {
 		if cd.phase == settling {
-			since = earlier(since, cd.CutOff)
+			since = earlier(since, cd.ClosingTime)
 		}
 	}
 	return since
@@ -276,7 +276,7 @@ func (c *Clock) SetBlocked(now time.Time, isBlocked bool) {
 // IsWaiting reports whether the clock is stopped by AwaitPlayers or SetBlocked.
 func (c *Clock) IsWaiting() bool { return c.isBlocked || c.IsAwaitingPlayers() }
 
-// stop begins an outage. It cancels the countdowns' cut-offs (deadlines for calls), because players who reconnect resend their answers.
+// stop begins an outage. It cancels the countdowns' closing times, because players who reconnect resend their answers.
 func (c *Clock) stop(now time.Time) {
 	if !c.stoppedSince.IsZero() {
 		return
@@ -286,7 +286,7 @@ func (c *Clock) stop(now time.Time) {
 	c.stoppedSince = c.bookedUntil
 	for _, cd := range c.countdowns {
 		cd.phase = min(cd.phase, running)
-		cd.CutOff = time.Time{}
+		cd.ClosingTime = time.Time{}
 	}
 }
 
@@ -345,12 +345,12 @@ func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	return wantsCalls
 }
 
-// CutOffs returns the CutOff list for a probe. It covers each round that has had a deadline for calls, and whose sum the room is not
-// collecting yet.
-func (c *Clock) CutOffs() (list []CutOff) {
+// ClosingTimes returns the ClosingTime list for a probe. It covers each round that has had a deadline for calls, and whose sum the room is
+// not collecting yet.
+func (c *Clock) ClosingTimes() (list []ClosingTime) {
 	for _, cd := range c.countdowns {
-		if cd.IsRound && cd.WasCutOff && cd.phase != expired {
-			list = append(list, CutOff{Round: cd.Name, At: cd.CutOffMS()})
+		if cd.IsRound && cd.HadClosingTime && cd.phase != expired {
+			list = append(list, ClosingTime{Round: cd.Name, At: cd.ClosingTimeMS()})
 		}
 	}
 	return list
@@ -364,8 +364,8 @@ type Findings struct {
 }
 
 // Confirm records that all nodes have replied to the open probe, and schedules the next one, at most interval later. It returns the
-// countdowns that have expired, ordered by their deadline for calls (Countdown.CutOff). Every call that was received before that deadline
-// has its outcome. The countdowns stay until Remove.
+// countdowns that have expired, ordered by their deadline for calls (Countdown.ClosingTime). Every call that was received before that
+// deadline has its outcome. The countdowns stay until Remove.
 func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (due []*Countdown) {
 	c.returnWait.confirm(now, c.sentAt, c.Delay(now))
 	if !c.IsWaiting() && c.sentAt.After(c.graceEndsAt) {
@@ -382,7 +382,7 @@ func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) 
 			due = append(due, cd)
 		}
 	}
-	slices.SortStableFunc(due, func(a, b *Countdown) int { return a.CutOff.Compare(b.CutOff) })
+	slices.SortStableFunc(due, func(a, b *Countdown) int { return a.ClosingTime.Compare(b.ClosingTime) })
 
 	c.lastDelay = c.Delay(now)
 	c.bookedUntil = now

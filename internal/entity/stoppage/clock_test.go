@@ -295,11 +295,11 @@ func TestClock_LagSurvivesFailover(t *testing.T) {
 	r.expectStoppage(2*time.Second + FineInterval)
 }
 
-func TestClock_OutageCancelsCutOff(t *testing.T) {
+func TestClock_OutageCancelsClosingTime(t *testing.T) {
 	r := newRig(t, time.Second)
 	r.expectExpiry(0, time.Second, time.Second)
 	r.outage(time.Second)
-	if cd := r.Find(question); cd.IsExpired() || cd.CutOffMS() != 0 || len(r.CutOffs()) == 0 {
+	if cd := r.Find(question); cd.IsExpired() || cd.ClosingTimeMS() != 0 || len(r.ClosingTimes()) == 0 {
 		t.Errorf("after an outage: %+v, want a cancellation for the nodes", cd)
 	}
 	r.expectExpiry(0, 2*time.Second, 2*time.Second+FineInterval)

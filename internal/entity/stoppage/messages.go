@@ -11,18 +11,18 @@ import (
 // ClockProbe asks a node to reply with ClockReply once it has no pending work for a room: the node has read its sockets, its workers have
 // handled what was waiting, and it has written the room's pushes up to Offset. The room retries a ClockProbe until it has the reply.
 type ClockProbe struct {
-	Topic      string           `msgpack:"topic"`
-	Number     uint64           `msgpack:"number"`
-	Offset     uint64           `msgpack:"offset"`
-	WantsCalls bool             `msgpack:"wants_calls"` // the reply must say when the topic's oldest open call was received
-	EndedAfter uint64           `msgpack:"ended_after"` // the room knows the node's closed sockets up to this number
-	CutOffs    []CutOff         `msgpack:"cut_offs"`
-	Room       part.Incarnation `msgpack:"room"`
+	Topic        string           `msgpack:"topic"`
+	Number       uint64           `msgpack:"number"`
+	Offset       uint64           `msgpack:"offset"`
+	WantsCalls   bool             `msgpack:"wants_calls"` // the reply must say when the topic's oldest open call was received
+	EndedAfter   uint64           `msgpack:"ended_after"` // the room knows the node's closed sockets up to this number
+	ClosingTimes []ClosingTime    `msgpack:"cut_offs"`
+	Room         part.Incarnation `msgpack:"room"`
 }
 
-// CutOff tells a node the deadline of a round: calls that were received later do not count for it. Every probe repeats it, so a lost one
-// needs no repair.
-type CutOff struct {
+// ClosingTime tells a node the deadline of a round: calls that were received later do not count for it. Every probe repeats it, so a lost
+// one needs no repair.
+type ClosingTime struct {
 	Round string `msgpack:"round"`
 	At    uint64 `msgpack:"at"` // in the unit of envelope.Envelope.Received; 0 if an outage has canceled it
 }
@@ -30,15 +30,15 @@ type CutOff struct {
 // Kind implements envelope.Message.
 func (*ClockProbe) Kind() envelope.Kind { return envelope.ClockProbe }
 
-// Gate enforces the deadlines (cut-offs) of rounds on a node; tally.Gate implements it.
+// Gate enforces the closing times of rounds on a node; tally.Gate implements it.
 type Gate interface {
-	SetCutOff(now time.Time, topic, round string, number, cutOff uint64)
+	SetClosingTime(now time.Time, topic, round string, number, closingTime uint64)
 }
 
-// ApplyCutOffs passes the deadlines in p.CutOffs to the gate of the node that has received it.
-func (p *ClockProbe) ApplyCutOffs(now time.Time, gate Gate) {
-	for _, cutOff := range p.CutOffs {
-		gate.SetCutOff(now, p.Topic, p.Room.Qualify(cutOff.Round), p.Number, cutOff.At)
+// ApplyClosingTimes passes the deadlines in p.ClosingTimes to the gate of the node that has received it.
+func (p *ClockProbe) ApplyClosingTimes(now time.Time, gate Gate) {
+	for _, closingTime := range p.ClosingTimes {
+		gate.SetClosingTime(now, p.Topic, p.Room.Qualify(closingTime.Round), p.Number, closingTime.At)
 	}
 }
 

@@ -24,9 +24,9 @@ type countdownRecord struct {
 	Stoppage  time.Duration `msgpack:"stoppage"`
 	Excused   []byte        `msgpack:"excused"` // empty: no partition
 
-	OpeningLag time.Duration `msgpack:"opening_lag"`
-	SlowestLag time.Duration `msgpack:"slowest_lag"`
-	WasCutOff  bool          `msgpack:"was_cut_off"`
+	OpeningLag     time.Duration `msgpack:"opening_lag"`
+	SlowestLag     time.Duration `msgpack:"slowest_lag"`
+	HadClosingTime bool          `msgpack:"was_cut_off"`
 }
 
 // Record returns the state to save.
@@ -43,7 +43,7 @@ func (c *Clock) Record() (r Record) {
 
 	for _, cd := range c.countdowns {
 		saved := countdownRecord{Key: cd.Key, StartedAt: cd.StartedAt.UnixNano(), Length: cd.Length, Played: cd.Played, Stoppage: cd.Stoppage,
-			OpeningLag: cd.openingLag, SlowestLag: cd.slowestLag, WasCutOff: cd.WasCutOff}
+			OpeningLag: cd.openingLag, SlowestLag: cd.slowestLag, HadClosingTime: cd.HadClosingTime}
 		if !cd.Excused.Empty() {
 			saved.Excused = cd.Excused[:]
 		}
@@ -82,7 +82,7 @@ func (c *Clock) Restore(now time.Time, r *Record) error {
 		}
 		c.countdowns = append(c.countdowns, &Countdown{Key: saved.Key, StartedAt: earlier(time.Unix(0, saved.StartedAt), now),
 			Length: saved.Length, Played: saved.Played, Stoppage: saved.Stoppage, Excused: excused, phase: phase,
-			openingLag: saved.OpeningLag, slowestLag: saved.SlowestLag, WasCutOff: saved.WasCutOff})
+			openingLag: saved.OpeningLag, slowestLag: saved.SlowestLag, HadClosingTime: saved.HadClosingTime})
 	}
 	return err
 }

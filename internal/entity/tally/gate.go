@@ -24,14 +24,14 @@ type Gate struct {
 
 // roundStatus is the state of a round that is being collected.
 type roundStatus struct {
-	attempt    uint64          // the newest attempt that has begun
-	isClosed   bool            // an attempt closed it
-	isReopened bool            // an attempt has begun but not closed it: partitions gained since the last Close may add
-	term       uint64          // the term of the table by which the round was closed
-	incoming   map[uint16]bool // partitions that were on their way to this node when the round was closed
-	isFinal    bool            // the room has stored the round's sum
-	cutOff     uint64          // calls that a gateway read after this time are rejected (cluster clock, ms); 0: none are
-	usedAt     time.Time
+	attempt     uint64          // the newest attempt that has begun
+	isClosed    bool            // an attempt closed it
+	isReopened  bool            // an attempt has begun but not closed it: partitions gained since the last Close may add
+	term        uint64          // the term of the table by which the round was closed
+	incoming    map[uint16]bool // partitions that were on their way to this node when the round was closed
+	isFinal     bool            // the room has stored the round's sum
+	closingTime uint64          // calls that a gateway read after this time are rejected (cluster clock, ms); 0: none are
+	usedAt      time.Time
 }
 
 // Origin identifies where an addition to a round comes from: the player's partition, with its fencing token in the current table.
@@ -57,16 +57,17 @@ func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	}
 }
 
-// SetCutOff makes a round reject the calls that a gateway has read after cutOff, in milliseconds of the cluster's clock. 0 cancels the
-// cut-off and opens the round again. number is in the same sequence as the attempt numbers: a call with an outdated number changes nothing.
-func (g *Gate) SetCutOff(now time.Time, topic, name string, number, cutOff uint64) {
+// SetClosingTime makes a round reject the calls that a gateway has read after closingTime, in milliseconds of the cluster's clock. 0
+// cancels the closing time and opens the round again. number is in the same sequence as the attempt numbers: a call with an outdated number
+// changes nothing.
+func (g *Gate) SetClosingTime(now time.Time, topic, name string, number, closingTime uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c := g.ensureRound(now, topic, name); number >= c.attempt {
 		c.attempt = number
-		c.cutOff = cutOff
+		c.closingTime = closingTime
 		c.isFinal = false
-		c.isClosed = c.isClosed && cutOff != 0
+		c.isClosed = c.isClosed && closingTime != 0
 		c.usedAt = now
 	}
 }
@@ -80,7 +81,7 @@ func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, in
 	if attempt < c.attempt {
 		return false
 	}
-	*c = roundStatus{attempt: attempt, isClosed: true, term: term, incoming: incoming, cutOff: c.cutOff, usedAt: now}
+	*c = roundStatus{attempt: attempt, isClosed: true, term: term, incoming: incoming, closingTime: c.closingTime, usedAt: now}
 	return true
 }
 
@@ -92,7 +93,7 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	switch {
 	case c == nil:
 		return true
-	case c.cutOff != 0 && from.Received > c.cutOff:
+	case c.closingTime != 0 && from.Received > c.closingTime:
 		return false
 	case !c.isClosed:
 		return true
@@ -124,7 +125,7 @@ func (g *Gate) MarkFinal(now time.Time, topic, name string) {
 	g.ensureRound(now, topic, name).isFinal = true
 }
 
-// MayReopen reports whether a round has a cut-off that an outage could still cancel, as far as this node knows.
+// MayReopen reports whether a round has a closing time that an outage could still cancel, as far as this node knows.
 func (g *Gate) MayReopen(topic, name string) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -30,9 +30,9 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 
 // Collect asks a node for the tally of its players. If the request is final, the node first closes the round.
 type Collect struct {
-	Attempt  Attempt `msgpack:"attempt"`
-	Standing uint64  `msgpack:"notice"`  // the node's members must first have handled this membership.Standing number
-	CutOff   uint64  `msgpack:"cut_off"` // calls read later are rejected; 0 if the sum is only read and the round stays open
+	Attempt     Attempt `msgpack:"attempt"`
+	Standing    uint64  `msgpack:"notice"`  // the node's members must first have handled this membership.Standing number
+	ClosingTime uint64  `msgpack:"cut_off"` // calls read later are rejected; 0 if the sum is only read and the round stays open
 }
 
 // Kind implements envelope.Message.

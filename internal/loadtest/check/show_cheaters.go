@@ -207,7 +207,7 @@ func (j *showJudge) checkTiming(q int, t questionTiming) {
 		j.Add(ClockStopped, "question %d has %v of stoppage time; faults and lag explain %.1fs", q, t.stoppage, t.maxStoppage().Seconds())
 	}
 
-	roundTrips := 4 // two probes for the cut-off, the sum, and the ranking
+	roundTrips := 4 // two probes for the closing time, the sum, and the ranking
 	if slices.ContainsFunc(j.Bots, func(b *BotRecord) bool { return b.Branch != j.Bots[0].Branch }) {
 		roundTrips += 2 // the sum and the ranking also pass through the lead
 	}

@@ -117,7 +117,7 @@ func (c *cheater) planAnswer(q int) (choice int64, after time.Duration) {
 	switch c.random.IntN(6) {
 	case 0: // a wrong answer, in the hope that the question will not be scored
 		return (choice + 1) % int64(len(question.Choices)), randomDuration(c.random, span)
-	case 1: // around the cut-off
+	case 1: // around the closing time
 		return choice, span + c.scenario.grace - 200*time.Millisecond + randomDuration(c.random, time.Second)
 	case 2: // after looking the answer up
 		return choice, span + c.scenario.grace + randomDuration(c.random, 15*time.Second)

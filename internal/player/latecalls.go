@@ -10,7 +10,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file handles answers that arrive after the deadline (cut-off) of a round. The client's call is rolled back and parked, because an
+// This file handles answers that arrive after the closing time of a round. The client's call is rolled back and parked, because an
 // outage may still extend the deadline. The player's entity polls the room for the round's fate. The call runs again when the round has
 // reopened, or when its result is stored. Only in the second case is the call too late.
 

@@ -95,7 +95,7 @@ func (p *phone) expectEvents(want ...string) {
 	}
 }
 
-func TestSimCutOff_IgnoresDeferredCalls(t *testing.T) {
+func TestSimClosingTime_IgnoresDeferredCalls(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		ann, bob := w.startAuction()
 		w.callAll("open", nil, ann)
@@ -108,7 +108,7 @@ func TestSimCutOff_IgnoresDeferredCalls(t *testing.T) {
 }
 
 // After a failover the partitions have different terms. The room must compare a barrier's term with that of its sender's partition.
-func TestSimCutOff_IgnoresDeferredCallsAfterFailover(t *testing.T) {
+func TestSimClosingTime_IgnoresDeferredCallsAfterFailover(t *testing.T) {
 	for _, victim := range []string{"1", "2", "3"} {
 		seeds(t, 1, 20, func(w *world) {
 			ann, bob := w.startAuction()
@@ -125,8 +125,8 @@ func TestSimCutOff_IgnoresDeferredCallsAfterFailover(t *testing.T) {
 	}
 }
 
-// The first bid waits behind a blocked worker, and the room waits for it. The second comes after the cut-off.
-func TestSimCutOff_LateCallWaits(t *testing.T) {
+// The first bid waits behind a blocked worker, and the room waits for it. The second comes after the closing time.
+func TestSimClosingTime_LateCallWaits(t *testing.T) {
 	for _, hasOutage := range []bool{false, true} {
 		seeds(t, 1, 20, func(w *world) {
 			early, late := w.startAuction()
@@ -154,7 +154,7 @@ func TestSimCutOff_LateCallWaits(t *testing.T) {
 	}
 }
 
-func TestSimCutOff_LateCallRunsAfterTimer(t *testing.T) {
+func TestSimClosingTime_LateCallRunsAfterTimer(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		early, late := w.startAuction()
 		early.start("block")
@@ -167,7 +167,7 @@ func TestSimCutOff_LateCallRunsAfterTimer(t *testing.T) {
 	})
 }
 
-func TestSimCutOff_HoldsOnRestartedNode(t *testing.T) {
+func TestSimClosingTime_HoldsOnRestartedNode(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		ann, _ := w.startAuction()
 		w.callAll("open", nil, ann)
@@ -183,7 +183,7 @@ func TestSimCutOff_HoldsOnRestartedNode(t *testing.T) {
 }
 
 // The room's node loses power and restarts at once. The room moves away and back before the players have noticed.
-func TestSimCutOff_WaitForPlayersSurvivesMove(t *testing.T) {
+func TestSimClosingTime_WaitForPlayersSurvivesMove(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		ann, _ := w.startAuction()
 		w.callAll("open", nil, ann)
@@ -194,7 +194,7 @@ func TestSimCutOff_WaitForPlayersSurvivesMove(t *testing.T) {
 }
 
 // Ann's gateway freezes, and returns as the same process. While she is still reconnecting, the room moves to that node or to the third.
-func TestSimCutOff_WaitForPlayersSurvivesThawAndMove(t *testing.T) {
+func TestSimClosingTime_WaitForPlayersSurvivesThawAndMove(t *testing.T) {
 	for name, isCloseLost := range map[string]bool{"the gateway sees her close": false, "her close is lost": true} {
 		for i := range 2 {
 			t.Run(fmt.Sprint(name, " ", i), func(t *testing.T) {
