@@ -37,14 +37,6 @@ func (p *Entity) jump(reset part.Payload) {
 	p.pushToOwnStream(wire.EventOffsetReset, reset)
 }
 
-// adoptDetachPoint is called for a session that 0.5.0 has run after a start from the store, without a jump.
-func (p *Entity) adoptDetachPoint(firstReused uint64) {
-	p.session.startTerm--                      // the stream has not jumped for that start
-	if firstReused != p.ownStream.Offset()+1 { // it has gone on, so its offset is not where the stored stream ended
-		p.jump(part.EmptyMap)
-	}
-}
-
 // ownPushesForResume returns the last pushes of the own stream, for a client that has it up to seen. If the client has missed some, it gets
 // only a new offset.
 //

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
@@ -25,7 +26,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		accountOwner{p}.EnsureAccount().Restore(section)
 	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
-	p.restoreSession(now, sections)
+	hasReusedOffsets := p.restoreSession(now, sections)
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 
@@ -37,6 +38,9 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 
 	p.Load(w, sections)
+	if hasReusedOffsets { // the stream's offset is not where the stored stream ended, so no client may continue from it
+		p.jump(part.EmptyMap)
+	}
 	p.Timers.Each(func(t actor.Timer) { p.PartOf(t.Scope) }) // a part may have timers, and no state
 	if p.session != nil && p.session.conn != 0 {             // if the socket has ended, its gateway says so
 		p.askGatewayForPushOffset(now)
@@ -71,16 +75,17 @@ func parseUintList(b []byte) (list []uint64) {
 	return list
 }
 
-func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
+// restoreSession reports whether 0.5.0, which does not jump, has continued the own stream after a start from the store.
+func (p *Entity) restoreSession(now time.Time, sections state.Sections) (hasReusedOffsets bool) {
 	b := sections[state.SessionSection]
 	if b == nil {
-		return
+		return false
 	}
 
 	s, detachPoint, ok := parseSession(b)
 	if !ok {
 		p.deps.Log.Error("dropped a corrupt session during restore", "key", p.Key)
-		return
+		return false
 	}
 
 	p.session = s
@@ -90,7 +95,8 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may still remember the refs that the last owner used
 	p.deps.Metrics.sessions.Add(1)
 	if detachPoint != nil {
-		p.adoptDetachPoint(*detachPoint)
+		s.startTerm-- // the stream has not jumped for that start
+		hasReusedOffsets = *detachPoint != p.ownStream.Offset()+1
 	}
 
 	if s.conn == 0 {
@@ -131,6 +137,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		cache.raiseHighestRef(ref)
 		cache.removeRetryRef(ref)
 	}
+	return hasReusedOffsets
 }
 
 // remainingSessionTTL returns how long a restored session without a socket still waits. A move does not restart the TTL. But the client
