@@ -24,6 +24,19 @@ import (
 )
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it expires after SessionTTL.
+//
+// Its socket is in one of these states:
+//
+//	none       conn is 0, and expiresAt is set. resume, goaway and offsetQuery are not
+//	resuming   resume is set. The socket gets nothing before WELCOME
+//	in doubt   offsetQuery is set: the player has moved, or a push was lost. New pushes wait until the gateway reports its offset
+//	dismissed  goaway and offsetQuery are set. Each report of the gateway gets the GOAWAY again
+//	open       none of these is set. Only then canTakePushes is true
+//
+// Invariants:
+//   - spectating is a subset of topics.
+//   - The own stream gets no push, and no socket gets WELCOME, while startTerm differs from the partition's. See jumpAfterStart.
+//   - A ref that has run is in replies, or in openCalls, or at most replies.highestEvicted. So it never runs again.
 type session struct {
 	id              string // in hex: 8 random bytes, then the login's time with a checksum
 	node            envelope.NodeID

@@ -32,6 +32,11 @@ func (policy *Policy) HasStore() bool { return policy.Partitions.opt.Store != st
 
 // Outbox holds back an entity's outgoing messages until the state behind them is replicated to every copy, and its durable changes are
 // persisted. It belongs to one entity, and so to one goroutine. The zero value is ready to use.
+//
+// Invariants:
+//   - batch, isDurable, flushesFirst and needsFlush describe the message being handled, and Finish clears them. The flags are independent.
+//   - Nothing leaves before Finish has committed the change of the message that sent it.
+//   - Once this node has stopped being the owner, nothing leaves. The next owner knows all that has left before.
 type Outbox struct {
 	// Barrier applies to all messages that are sent from now on.
 	Barrier Barrier

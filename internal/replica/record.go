@@ -10,6 +10,13 @@ import (
 )
 
 // Record is the committed state of one entity. Its partition's lock guards it.
+//
+// Invariants:
+//   - The state is in one place: in sections, or in the entity while the phase is running.
+//   - held is empty unless isWaiting, and only an owner's records wait. isWaiting implies mustHold, and so does the phase removed.
+//   - A held message leaves when the copies have its version, and the store has what its barrier asks for.
+//   - isEvicted is set only on a follower. The record then goes when hasNoPendingWrites, unless another change comes first.
+//   - While the version is zero, the state counts as neither replicated nor stored, so the entity is not evicted.
 type Record struct {
 	key       string
 	version   store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced

@@ -12,11 +12,11 @@ import (
 )
 
 // hasSocket reports whether the room believes that the member's socket is open. m may be nil.
-func (m *member) hasSocket() bool { return m != nil && m.isAttached && !m.isAway }
+func (m *member) hasSocket() bool { return m != nil && m.isAttached && !m.isAway() }
 
 // isUnannounced reports whether a game that watches connections has yet to learn whether a member has a socket. m may be nil.
 func (r *Entity) isUnannounced(m *member) bool {
-	return m != nil && m.isAwayForGame != (m.isAway || m.conn == 0) && r.game.Caps.WatchesConnections
+	return m != nil && m.isAwayForGame != (m.isAway() || m.conn == 0) && r.game.Caps.WatchesConnections
 }
 
 // handleSocketClosed handles a player's message that its socket has closed. The member may have another one by now.
@@ -38,9 +38,8 @@ func (r *Entity) handleSocketsClosed(w *shard.Worker, closed *stream.SocketsClos
 
 // markAway records that a member has no socket, and tells the game.
 func (r *Entity) markAway(w *shard.Worker, m *member) {
-	if !m.isAway {
-		m.isAway = true
-		m.isNewlyAway = true
+	if !m.isAway() {
+		m.presence = newlyAway
 		r.rollCall.awaitAbsent(w.Now())
 	}
 	r.announceConnection(w, m)
@@ -48,14 +47,14 @@ func (r *Entity) markAway(w *shard.Worker, m *member) {
 
 // announceConnection tells the game whether a member has a socket, unless it knows. If the hook cannot run now, the audit retries it.
 func (r *Entity) announceConnection(w *shard.Worker, m *member) {
-	if m.isAwayForGame == m.isAway {
+	if m.isAwayForGame == m.isAway() {
 		return
 	}
 
-	hook := func(c *part.Context) { r.game.Room.OnConnection(c, m.name, !m.isAway) }
+	hook := func(c *part.Context) { r.game.Room.OnConnection(c, m.name, !m.isAway()) }
 	isFinal := !r.game.Caps.WatchesConnections || r.InvokeOrPostpone(w, r.game, part.Handler{Kind: part.OnConnection}, hook)
 	if isFinal && r.members.byName[m.name] == m {
-		m.isAwayForGame = m.isAway
+		m.isAwayForGame = m.isAway()
 		r.putMemberSection(m)
 	}
 }

@@ -228,7 +228,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	m.node = request.Node
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
-	m.isAway = false
+	m.presence = connected
 	r.markPresent(w, m)
 
 	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join

@@ -202,10 +202,12 @@ func (rc *rollCall) queryAbsent(now time.Time) {
 		if m == nil || m.hasSocket() {
 			continue
 		}
-		if !m.isNewlyAway || m.conn == 0 { // the others usually leave by themselves, and a crowd of them would keep the room busy
+		if m.presence != newlyAway || m.conn == 0 { // the others usually leave by themselves, and a crowd of them would keep the room busy
 			rc.query(m)
 		}
-		m.isNewlyAway = false
+		if m.presence == newlyAway {
+			m.presence = longAway
+		}
 		rc.awaitAbsent(now)
 	}
 }

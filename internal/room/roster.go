@@ -14,7 +14,13 @@ import (
 	"gamed/internal/wire/delta"
 )
 
-// member is one player in a room.
+// member is one player in a room. It belongs to a session, and outlives that session's sockets.
+//
+// Invariants between two messages:
+//   - isAttached is true exactly if conn is not 0, and Entity.socketsByGateway counts the attached members.
+//   - view and transfer are nil unless the member is attached.
+//   - A conn of 0 may not be recorded, because the next owner finds the gateway missing from the table. See lostSockets for the exception.
+//   - isAwayForGame follows isAway() once the game's OnConnection has run. Only isAwayForGame is recorded.
 type member struct {
 	name            string
 	session         string
@@ -27,10 +33,9 @@ type member struct {
 	index           int             // in roster.order
 	seq             uint64          // counts up; the order in which members joined
 	isAttached      bool            // the relay of node gives it the stream
-	isAway          bool            // the room has heard that the member's socket is closed, or has dropped it
-	isAwayForGame   bool            // isAway, as far as the game has been told
-	isNewlyAway     bool            // it has gone away since the last rollCall.queryAbsent
-	hasMissed       bool            // conn resumed too late for the history, so its stream begins with the topic's state
+	presence        presence
+	isAwayForGame   bool // isAway(), as far as the game has been told
+	hasMissed       bool // conn resumed too late for the history, so its stream begins with the topic's state
 	attendance      attendance
 	size            int  // bytes of the member's state
 	gotTargetedPush bool // the member was sent a push outside the stream. Such a push is not replayed, so a resume ends with "state"
@@ -40,6 +45,17 @@ type member struct {
 	transfer        *viewTransfer // nil: no part of a view waits in the room
 	joinRef         uint64        // of the client's join that began the membership; 0: there was none
 }
+
+// presence is what the room has heard of a member's socket.
+type presence uint8
+
+const (
+	connected presence = iota
+	newlyAway          // the socket is closed, or the room has dropped it, since the last rollCall.queryAbsent
+	longAway           // it was away at that query already
+)
+
+func (m *member) isAway() bool { return m.presence != connected }
 
 // attendance says whether a member's client is present, as far as the play clock knows. It is not persisted: the room's next owner assumes
 // that everybody is present, and so errs on the side of waiting.

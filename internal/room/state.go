@@ -169,8 +169,10 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (m *member, has
 	}
 
 	flags, _ := c.Uint()
-	m.isAway = flags&memberAway != 0
-	m.isAwayForGame = m.isAway
+	if flags&memberAway != 0 {
+		m.presence = longAway
+		m.isAwayForGame = true
+	}
 	m.hasMissed = flags&memberMissed != 0
 	m.gotTargetedPush = flags&memberGotTargetedPush != 0
 
