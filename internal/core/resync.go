@@ -65,9 +65,16 @@ func partitionsThatMayHaveLostSockets(old, t *shard.Table, self shard.NodeID) (s
 // Linked is called when there is a new link to a node. It does not block. [Core.Run] then repairs what the old link may have lost:
 //   - Replicated state changes, HELLOs and calls that have no reply yet are retried.
 //   - The streams of pushes from the players and rooms on that node continue where they stopped.
-//   - Rooms and players on this node check the client sockets that they have on that node.
+//   - Rooms and players on this node check the client sockets that they have on that node, and its players check theirs on this one.
 func (c *Core) Linked(nodeName string) {
-	c.resyncs.add(resync{relinked: []string{nodeName}})
+	var owned shard.PartitionSet
+	t := c.Router.Table()
+	for partition := range uint16(shard.Partitions) {
+		if owner, _ := t.OwnerOf(partition); owner.Name == nodeName {
+			owned.Add(partition)
+		}
+	}
+	c.resyncs.add(resync{relinked: []string{nodeName}, partitions: owned})
 }
 
 func (c *Core) resyncLoop(ctx context.Context) {
