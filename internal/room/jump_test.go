@@ -3,7 +3,9 @@ package room
 import (
 	"testing"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
+	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/wire"
 )
@@ -48,6 +50,27 @@ func TestJump_EarlierReaderGetsState(t *testing.T) {
 	})
 }
 
+// The relay closes Bob's socket. Its report may not count, because the store may have an earlier socket of his.
+func TestJump_PlayClockWaitsForMembers(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.home(func(w *shard.Worker, h *Entity) {
+			h.beginMessage()
+			h.ensureClock()
+			h.dirty |= dirtyClock
+			h.finishMessage(w)
+		})
+
+		for startTerm, want := range map[uint64]attendance{0: present, 5: awaited} {
+			r.startedAt(startTerm, r.Copy()).home(func(_ *shard.Worker, h *Entity) {
+				if got := h.members.byName["bob"].attendance; got != want {
+					t.Errorf("with the start term %d, Bob's attendance = %d, want %d", startTerm, got, want)
+				}
+			})
+		}
+	})
+}
+
 func TestJump_OnceForDetachPoint(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.SetStartTerm(5)
@@ -60,6 +83,19 @@ func TestJump_OnceForDetachPoint(t *testing.T) {
 		owner := r.startedAt(5, r.startedAt(5, stored).Copy())
 		if hasMissed, offset := owner.resumeBob(40, 1); !hasMissed || offset>>32 != 1 {
 			t.Errorf("after two moves, Bob has missed pushes = %v at offset %#x; want true, after one jump", hasMissed, offset)
+		}
+	})
+}
+
+// The store has lost the room, in which Bob had got to offset 2. His entity joins again for him, and he loses that socket before its state.
+func TestResume_ReadmittedMemberGetsState(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "say", text("of the new room"))
+		r.ref = membership.StateRefBase
+		r.ok("bob", "join", nil)
+		r.ok("ann", "say", text("has offset 2 too"))
+		if hasMissed, _ := r.resumeBob(40, 2); !hasMissed {
+			t.Error("a resume from the lost room's offset has missed nothing, want state")
 		}
 	})
 }

@@ -425,7 +425,7 @@ func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 	}
 }
 
-// awaitMemberOfLostGateway is awaitMember for a member whose socket the room is about to drop.
+// awaitMemberOfLostGateway is awaitMember for a member whose socket is lost, although its record still names it.
 func (r *Entity) awaitMemberOfLostGateway(w *shard.Worker, m *member) {
 	r.awaitMember(w, m)
 	if r.clock != nil && m.attendance == awaited {

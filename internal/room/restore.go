@@ -42,7 +42,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.collector.load(w, sections[state.RoundsSection])
 	r.Load(w, sections)
 
-	r.jumpAfterStart()
+	r.jumpAfterStart(w)
 	for _, m := range marked {
 		r.putMemberSection(m)
 	}
@@ -181,12 +181,19 @@ func (r *Entity) startTerm() uint64 {
 	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].StartTerm
 }
 
-// jumpAfterStart makes the stream jump if the room's partition has started from the store since the room last ran. The members are then too
-// far behind for a replay, and get the room's state.
-func (r *Entity) jumpAfterStart() {
+// jumpAfterStart makes the stream jump if the room's partition has started from the store since the room last ran. The relays close the
+// members' sockets, and the play clock waits until they have resumed and got the room's state.
+func (r *Entity) jumpAfterStart(w *shard.Worker) {
 	hasHadMembers := len(r.members.nodes) > 0
-	if hasHadMembers && r.members.startTerm != r.startTerm() {
-		r.stream.Jump(&r.local.Change, r.members.startTerm, r.startTerm())
-		r.putGatewaysSection()
+	if !hasHadMembers || r.members.startTerm == r.startTerm() {
+		return
+	}
+
+	r.stream.Jump(&r.local.Change, r.members.startTerm, r.startTerm())
+	r.putGatewaysSection()
+	for _, m := range r.members.order {
+		if m != nil && m.isAttached {
+			r.awaitMemberOfLostGateway(w, m)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -54,6 +55,10 @@ const (
 	newlyAway          // the socket is closed, or the room has dropped it, since the last rollCall.queryAbsent
 	longAway           // it was away at that query already
 )
+
+// wasReadmitted reports whether the room had lost the member, and the player's entity has joined again in its client's name. The client's
+// offset may then be from the lost membership. It proves nothing, because a room that the store has lost numbers its pushes from 1 again.
+func (m *member) wasReadmitted() bool { return membership.IsStateRef(m.joinRef) }
 
 func (m *member) isAway() bool { return m.presence != connected }
 

@@ -434,7 +434,7 @@ func (c *client) pushed(p wire.Push) {
 // checkState checks that a gap or a fork explains why the client gets "state" instead of the pushes after an offset.
 func (c *client) checkState(after uint64, isAcrossFork bool) {
 	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
-	if !isBeyondHistory && !isAcrossFork && !c.hasOwnGap {
+	if !isBeyondHistory && !isAcrossFork && !c.hasOwnGap && !c.mayHaveLostSeat() {
 		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)
 	}
 	c.missedAt = c.w.now()

@@ -91,8 +91,11 @@ const StateRefBase = 0xf1a7 << 48
 
 // IsStateRequest reports whether a call is a join that only asks for the state. The client has not asked to be a member.
 func IsStateRequest(call *envelope.Envelope) bool {
-	return call.Event == part.JoinEvent && call.Ref>>48 == StateRefBase>>48
+	return call.Event == part.JoinEvent && IsStateRef(call.Ref)
 }
+
+// IsStateRef reports whether a ref is that of a state request.
+func IsStateRef(ref uint64) bool { return ref>>48 == StateRefBase>>48 }
 
 // IsStandingRequest reports whether a player's entity asks for the room's standing and its incarnation number. A client cannot send this
 // request, because the ref is reserved.

@@ -18,7 +18,7 @@ var MaxPushes = knob.New("stream: pushes in the history", 64, 4)
 //
 // Invariants:
 //   - An offset names one push, as far as any client can see. The entity calls [Stream.Jump] when that is in doubt. So a client's offset
-//     is all the evidence of a gap, and the servers remember nothing about what a client may have seen.
+//     is all the evidence of a gap. A stream that the store has lost cannot jump, but its readers have lost their memberships with it.
 //   - frames are the pushes from First() to offset, with consecutive offsets. Only Jump and Skip leave offsets out, and both clear frames.
 //   - bytes is the size of frames, and at most MaxBytes.
 type Stream struct {
