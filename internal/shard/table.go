@@ -53,6 +53,9 @@ type Table struct {
 	// of 0.5.0 has dropped the field.
 	ImportedTerm uint64
 
+	// Predecessors are the clusters that had this one's database before it, the latest one last. A leader of 0.5.0 drops them.
+	Predecessors []ClusterID
+
 	// Seal derives the fields below. They are all that the routing of messages needs.
 	Nodes         []NodeID           // the processes of the members that are up
 	Missing       []Missing          // the processes of the other members

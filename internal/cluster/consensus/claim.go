@@ -18,6 +18,10 @@ const (
 	claimMismatchGrace    = 3 * time.Second // a read may predate a bootstrap, and a rolled-back claim is repaired within this time
 )
 
+// maxPredecessors bounds shard.Table.Predecessors. If a database goes back past more recoveries, the nodes take it for that of another
+// cluster, and exit.
+const maxPredecessors = 32
+
 // claimState is what a node knows about the claim: a cluster's exclusive lease on its database.
 type claimState struct {
 	last           store.Claim
@@ -30,7 +34,7 @@ type claimState struct {
 	lastResultQueriedAt time.Duration // when the last query that has had a result or an error was sent
 	renewedAt           time.Duration
 	newCluster          shard.ClusterID // the cluster for which this node has tried to take the claim
-	previousCluster     uint64          // the cluster that had the claim before newCluster
+	replaced            store.Claim     // the claim before that of newCluster
 
 	isRenewalDue        bool          // a peer has connected, and must see the claim renewed; see isMissingClaimRenewals
 	hasSeenRenewal      bool          // proves that this node uses its cluster's database
@@ -66,17 +70,17 @@ func (m *Machine) pollRenewOrReleaseClaim() {
 		interval = claimFastReadInterval
 	}
 
-	isLeading := m.leaderID() == m.member && !m.areAllMembersLeaving()
-	renews := c.isKnown && isLeading && c.missingRenewalSince == 0
+	renews := c.isKnown && m.leaderID() == m.member && c.missingRenewalSince == 0
 	isOld := m.now-c.renewedAt >= claimRenewInterval || c.isRenewalDue
 
+	// When all members stop, a renewal could undo the release. A rollback is still repaired, or they could not save their memory.
 	isDue := m.clusterHoldsDatabaseClaim() && (isOld || c.last.IsReleased)
 	switch {
 	case c.isQuerying:
 	case m.mustReleaseDatabaseClaim():
 		m.requestClaimCompareAndSwap(t.Cluster, t.Parent, true)
 	case m.isLeaving:
-	case renews && (isDue || m.isDatabaseRolledBack()):
+	case renews && isDue && !m.areAllMembersLeaving(), renews && m.isDatabaseRolledBack():
 		c.renewedAt = m.now
 		c.isRenewalDue = false
 		m.requestClaimCompareAndSwap(t.Cluster, t.Parent, false)
@@ -124,14 +128,35 @@ func (m *Machine) stopIfClaimRenewalsMissing() {
 }
 
 // isDatabaseRolledBack reports whether the database has an older claim (a cluster's lease on it) than this node has seen, as after a
-// failover to a lagging standby.
+// failover to a lagging standby. A claim is older if its counter is lower, and it is from the history of this cluster.
 //
-// A database that was restored from a backup has a low claim counter too. It does not count as rolled back, because its claim names a
-// cluster that came after this one.
+// The counter alone is not enough. A database that was restored from a backup has a low one too, and so has a claim that was taken after a
+// rollback. Those name a cluster that came after this one, and has fenced it.
 func (m *Machine) isDatabaseRolledBack() bool {
 	c := &m.claim
-	earlier := []uint64{0, c.previousCluster, uint64(m.table.Parent), uint64(m.table.Cluster)}
-	return c.last.Counter < c.highestCounter && slices.Contains(earlier, c.last.Cluster)
+	holder := shard.ClusterID(c.last.Cluster)
+	return c.last.Counter < c.highestCounter && (holder == 0 || slices.Contains(historyOf(m.table), holder))
+}
+
+// historyOf returns the clusters that are known to have had the claim, up to that of t. Some may be repeated, or zero. The parent is among
+// the predecessors, unless a leader of 0.5.0 has dropped them.
+func historyOf(t *shard.Table) []shard.ClusterID {
+	return append(slices.Clone(t.Predecessors), t.Parent, t.Cluster)
+}
+
+// predecessorsOfNewCluster returns the history of the cluster that this node has taken the claim for. old is its table until now. All
+// members need the history, because any of them may be the one that has to repair the claim.
+func (c *claimState) predecessorsOfNewCluster(old *shard.Table) (predecessors []shard.ClusterID) {
+	if c.newCluster == 0 { // there is no database
+		return nil
+	}
+
+	for _, id := range append(historyOf(old), shard.ClusterID(c.replaced.Parent), shard.ClusterID(c.replaced.Cluster)) {
+		if id != 0 && !slices.Contains(predecessors, id) {
+			predecessors = append(predecessors, id)
+		}
+	}
+	return predecessors[max(0, len(predecessors)-maxPredecessors):]
 }
 
 // areAllMembersLeaving reports whether all members are stopping.
@@ -190,7 +215,7 @@ func (m *Machine) tryTakeDatabaseClaim() {
 		c.newCluster = shard.ClusterID(m.randomID())
 	}
 	if c.last.Cluster != uint64(c.newCluster) {
-		c.previousCluster = c.last.Cluster
+		c.replaced = c.last
 	}
 	m.requestClaimCompareAndSwap(c.newCluster, m.table.Cluster, false)
 }

@@ -214,6 +214,7 @@ func (m *Machine) startNewClusterLog(id shard.ClusterID, databaseTerms []uint64)
 	d := m.newTableDraft()
 	d.Cluster = id
 	d.Parent = old.Cluster
+	d.Predecessors = m.claim.predecessorsOfNewCluster(old)
 	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, databaseTerms...)) + 1
 
 	if m.log == nil {

@@ -35,6 +35,8 @@ type storedTable struct {
 	ImportedTerm uint64 `msgpack:"imported_term,omitempty"`
 	TwoDisks     []byte `msgpack:"two_disks,omitempty"`  // a shard.PartitionSet: Assignment.NeedsTwoDisks
 	LoneSince    []byte `msgpack:"lone_since,omitempty"` // unsigned varints: a partition, and its LoneSince as a distance to Term
+
+	Predecessors []shard.ClusterID `msgpack:"predecessors,omitempty"` // 0.5.0 drops these too
 }
 
 type storedMember struct {
@@ -54,7 +56,7 @@ type storedMember struct {
 // encodeTable encodes a table into about 12 KB.
 func encodeTable(t *shard.Table) []byte {
 	s := storedTable{Cluster: t.Cluster, Parent: t.Parent, Imported: t.Imported, Term: t.Term, Stage: t.Stage, Copies: t.WantCopies,
-		Settled: t.Settled, ImportedTerm: t.ImportedTerm}
+		Settled: t.Settled, ImportedTerm: t.ImportedTerm, Predecessors: t.Predecessors}
 	index := make(map[shard.MemberID]uint64, len(t.Members))
 	for i, m := range t.Members {
 		index[m.ID] = uint64(i)
@@ -142,7 +144,7 @@ func decodeTable(b []byte) (*shard.Table, error) {
 	}
 
 	t := &shard.Table{Cluster: s.Cluster, Parent: s.Parent, Imported: s.Imported, Term: s.Term, Stage: s.Stage, WantCopies: s.Copies,
-		Settled: s.Settled, ImportedTerm: s.ImportedTerm}
+		Settled: s.Settled, ImportedTerm: s.ImportedTerm, Predecessors: s.Predecessors}
 	for _, m := range s.Members {
 		isValid := m.ID != 0 && m.Presence <= shard.Ended && protocol.ValidPlayer(m.Name)
 		if !isValid || t.Member(m.ID) != nil || t.MemberByName(m.Name) != nil {
