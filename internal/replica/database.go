@@ -114,15 +114,31 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	sw.opt.Log.Error("the database went back: it has lost writes that it had committed. What is in memory is written again")
 	for p := range sw.partitions.allLocked {
 		p.forgetWhatIsStored() // also on a copy: the owner may die before it has written everything again
-		if b := p.writes.sealed; b != nil {
-			b.isComplete = false // it has only the latest changes
-		}
 		if p.isPersistedByThisNode() {
-			p.writes.position = 0
-			p.queueAllRecordsForWrite()
+			p.rewriteAfterRollback()
+		}
+		if b := p.writes.sealed; b != nil {
+			b.isWithdrawn.Store(true)
 		}
 	}
 	return errWentBack
+}
+
+// rewriteAfterRollback lets an owner begin its writes anew, with all entities in memory.
+//
+// Its first batch hides the loss from the copies, and one of them may take over before the last batch. So they must know first that nothing
+// is stored. The owner uses up a position for that news, and a database gets only what all copies have confirmed.
+func (p *partition) rewriteAfterRollback() {
+	p.resetWriteProgress()
+	p.queueAllRecordsForWrite()
+
+	p.lastPosition++
+	for _, f := range p.owner.followers {
+		if f.phase == streamLive { // the others get it when they have caught up
+			p.sendUpdate(f, &update{action: progressOnly})
+		}
+	}
+	p.advanceCommitPositions()
 }
 
 // detectLostBatches compares two results of store.Database.LastBatches, and reports whether the database is missing batches that it had

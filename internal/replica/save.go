@@ -95,17 +95,16 @@ func urgencyOf(isDurable bool) urgency {
 
 // writeState is what a partition knows about its writes.
 type writeState struct {
-	dirty           []*Record // records that have had unsaved set since the last batch
-	sealed          *sealedBatch
-	sealedCount     uint64 // batches so far
-	urgency         urgency
-	erase           bool
-	position        uint64 // this node has written everything up to here
-	epoch           uint64 // incremented whenever the numbering of positions restarts, see resetWriteProgress
-	serial          uint64 // database: serial of the last accepted batch in this epoch; 0: none
-	isFenced        bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
-	isLocked        bool   // database: the sealed batch has waited for a locked row for too long
-	mustRewriteTerm bool   // database: it may have lost the term, so the next batch is written even without records
+	dirty       []*Record // records that have had unsaved set since the last batch
+	sealed      *sealedBatch
+	sealedCount uint64 // batches so far
+	urgency     urgency
+	erase       bool
+	position    uint64 // this node has written everything up to here
+	epoch       uint64 // incremented whenever the numbering of positions restarts, see resetWriteProgress
+	serial      uint64 // database: serial of the last accepted batch in this epoch; 0: none
+	isFenced    bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
+	isLocked    bool   // database: the sealed batch has waited for a locked row for too long
 }
 
 // sealedBatch is a batch that accepts no further changes.
@@ -123,6 +122,8 @@ type sealedBatch struct {
 	drops       uint64
 	isComplete  bool // it has everything up to position
 	isTaken     bool // the store writer is writing it
+
+	isWithdrawn atomic.Bool // it was taken before the database was found to have gone back, and must not be written any more
 }
 
 // isPersistedByThisNode reports whether this node writes the partition.
@@ -351,7 +352,7 @@ func (p *partition) mayWriteBatch(b *sealedBatch) bool {
 // batchNeedsWrite reports whether a batch has to go to the store at all. An owner's first batch does even if it is empty, because it raises
 // the partition's term in a database.
 func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
-	needsTerm := p.parent.opt.Store == store.InDatabase && (p.writes.serial == 0 || p.writes.mustRewriteTerm)
+	needsTerm := p.parent.opt.Store == store.InDatabase && p.writes.serial == 0
 	return len(b.records) > 0 || b.erase || needsTerm
 }
 
@@ -422,7 +423,6 @@ func (ps *Partitions) takeBatchToWrite(partitionID uint16) *sealedBatch {
 		b.isTaken = true
 		b.term = p.assignment.Term
 		b.after = p.writes.serial
-		p.writes.mustRewriteTerm = false
 		return b
 	}
 	return nil
@@ -479,7 +479,6 @@ func (p *partition) queueAllRecordsForWrite() {
 	for _, r := range sched.Range(p.records) {
 		p.queueWholeStateForWrite(r)
 	}
-	p.writes.mustRewriteTerm = true
 	p.scheduleStoreWrite(atOnce)
 }
 

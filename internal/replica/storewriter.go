@@ -296,9 +296,16 @@ func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) err
 		return err
 	}
 
-	batches := make([]store.Batch, len(sealed))
-	for i, b := range sealed {
-		batches[i] = b.toStoreBatch()
+	var withdrawn []*sealedBatch
+	sent := make([]*sealedBatch, 0, len(sealed))
+	batches := make([]store.Batch, 0, len(sealed))
+	for _, b := range sealed {
+		if b.isWithdrawn.Load() {
+			withdrawn = append(withdrawn, b)
+			continue
+		}
+		sent = append(sent, b)
+		batches = append(batches, b.toStoreBatch())
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout+allowanceFor(sealed))
@@ -311,7 +318,10 @@ func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) err
 		return err
 	}
 
-	for _, b := range sealed {
+	for _, b := range withdrawn {
+		sw.partitions.handleWriteResult(b, nil) // its epoch is over, so this only makes room for the next batch
+	}
+	for _, b := range sent {
 		var refusal *store.Refusal
 		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Partition == b.partitionID }); i >= 0 {
 			refusal = &refused[i]
@@ -558,6 +568,11 @@ func (sw *StoreWriter) WriteWithoutDelay() {
 // Flush waits until all changes are persisted. Run must still be running. The error reports how much was left when ctx was done.
 func (sw *StoreWriter) Flush(ctx context.Context) error {
 	sw.WriteWithoutDelay()
+	if sw.partitions.opt.Store == store.InDatabase {
+		// The regular check may come too late for a process that is about to exit. If the database is down, nothing more can be learned.
+		_ = sw.checkDatabaseForLostWrites(ctx)
+	}
+
 	for sw.partitions.storeQueues.records.Load() > 0 {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			why := cmp.Or(sw.partitions.StoreFailure(), errors.New("a replica node or a local worker does not respond"))
