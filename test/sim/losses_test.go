@@ -121,6 +121,14 @@ func (w *world) allowRollbacks() {
 	})
 }
 
+// limitRollbacks lets the standby catch up if a stopping node takes the last memory of a partition with it. The last node of a cluster
+// does that when it has saved everything.
+func (w *world) limitRollbacks(leaving *node) {
+	if w.goBack != nil && !w.isReplaceable(leaving) {
+		w.goBack = w.database.Backup()
+	}
+}
+
 func (w *world) rollBackDatabase() bool {
 	if w.goBack != nil {
 		w.goBack()

@@ -54,6 +54,7 @@ func (n *node) continueShutdown() {
 	if s.phase == flushed {
 		n.leaves = n.w.now() + 100*time.Millisecond
 		n.step(consensus.Leave{})
+		n.w.limitRollbacks(n)
 	}
 }
 

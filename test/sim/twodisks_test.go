@@ -336,3 +336,79 @@ func TestSimRecovery_NewcomerKnowsItsClaim(t *testing.T) {
 		w.expectNever(6*time.Second, "the newcomer has exited", func() bool { return newcomer.dead })
 	})
 }
+
+// The database goes back past two recoveries. One node of the last cluster has never been in the first.
+func TestSimRecovery_KnowsAllEarlierClaims(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.idleTimeout = time.Hour
+		w.buildCluster(2, 0, true, "database")
+		w.goBack = w.database.Backup()
+		for range 3 {
+			w.leader().kill(false)
+			w.settle()
+		}
+
+		w.do("go-back")
+		w.expectNever(6*time.Second, "a node has exited", func() bool { return len(w.liveNodes()) < 2 })
+	})
+}
+
+// Ann's copy has started after the database went back, so it cannot notice that. Her owner dies while it writes its memory again.
+func TestSimDatabase_OwnerDiesWhileRewriting(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		w.idleTimeout = time.Hour
+		w.buildCluster(3, 2, true, "database")
+		ann := w.addClient("ann")
+		w.settle()
+		w.goBack = w.database.Backup()
+		ann.deposit()
+		w.expect(time.Second, "the deposit", ann.hasReplies)
+		owner := w.ownerOf(annKey)
+		ann.disconnect(0)
+		ann.connect(owner) // so the restarts below do not change her state
+		w.run(3*time.Second, nil)
+
+		w.do("store-down 1")
+		w.do("go-back")
+		for _, n := range w.nodesExcept(owner) {
+			n.kill(false)
+			w.start(n.slot)
+			w.run(4*time.Second, nil)
+		}
+
+		w.do("cure 1")
+		lastBatch := func() store.Version {
+			all, _ := w.database.LastBatches(t.Context()) // the database is up
+			return all[shard.PartitionOf(annKey)]
+		}
+		before := lastBatch()
+		w.database.SetSlow(100 * time.Millisecond)
+		w.drops = func(e *envelope.Envelope) bool { return e.Kind == envelope.Replicate }
+		w.run(2*time.Second, func() bool { return lastBatch() != before })
+		owner.kill(false)
+		w.drops = nil
+	})
+}
+
+// The database goes back to before a recovery, just when the last node is told to stop. That node must still save its memory.
+func TestSimDatabase_GoesBackDuringLastStop(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		w.idleTimeout = time.Hour
+		w.buildCluster(2, 0, true, "database")
+		ann := w.addClient("ann")
+		w.settle()
+		w.goBack = w.database.Backup()
+		w.leader().kill(false)
+		w.settle()
+		ann.deposit()
+		w.expect(5*time.Second, "the deposit", ann.hasReplies)
+
+		last := w.leader()
+		w.nodesExcept(last)[0].beginShutdown(false)
+		w.run(5*time.Second, nil)
+		w.do("go-back")
+		w.goBack = nil
+		last.beginShutdown(false)
+		w.expect(5*time.Second, "the last node's exit", func() bool { return last.dead })
+	})
+}
