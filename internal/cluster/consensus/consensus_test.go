@@ -196,6 +196,35 @@ func TestClaim_ExcludesSecondCluster(t *testing.T) {
 	w.within(10*time.Second, "the old cluster to exit", func() bool { return errors.Is(old.ended, ErrOtherCluster) })
 }
 
+// A lone node admits a blank one, but their link breaks before the table arrives. The blank node then joins another lone node.
+func TestLoneNode_YieldsUntilSomebodyHasJoined(t *testing.T) {
+	w := newWorld(t, Config{Expect: 1})
+	second := w.start("n2", "", nil)
+	w.within(2*clusterSearchTime, "the second cluster", w.isSettled)
+	w.nodes = nil
+	first := w.start("n1", "", nil)
+	w.within(2*clusterSearchTime, "the first cluster", w.isSettled)
+
+	blank := w.start("n3", "", nil)
+	blank.dropsMessage = func() bool { return true }
+	w.within(time.Second, "the admission", func() bool { return len(first.table.Members) == 2 })
+	blank.dropsMessage = nil
+
+	link := func(a, b *node) {
+		w.step(a, LinkUp{ID: b.cfg.Self})
+		w.step(b, LinkUp{ID: a.cfg.Self})
+	}
+	w.nodes = []*node{second, blank}
+	w.step(blank, LinkDown{ID: first.cfg.Self})
+	link(second, blank)
+	w.within(5*time.Second, "a cluster of two nodes", w.isSettled)
+
+	w.nodes = append(w.nodes, first)
+	link(first, second)
+	link(first, blank)
+	w.within(10*time.Second, "one cluster", w.serves)
+}
+
 // A two-node cluster loses its voter, and the other node is recovered. The voter's old disk is a majority alone, and lists more members.
 func TestStaleDisk_DoesNotStopSuccessor(t *testing.T) {
 	for _, recoveries := range []int{1, 2} {

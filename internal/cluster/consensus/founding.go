@@ -31,6 +31,7 @@ type joinState struct {
 	peersChangedAt    time.Duration   // when a link or a known node last changed
 	wantedCluster     shard.ClusterID // the cluster that this blank node asks to join
 	hasYielded        bool            // it has left its cluster for another one, so it never bootstraps one alone
+	isStillAlone      bool            // it has bootstrapped its cluster alone, and no other node has reported to be in it; see stage
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
 	successorSeenAt   time.Duration   // since when it sees a working cluster that was recovered from its own; 0: it does not
 	adoptedAt         time.Duration   // when that cluster last sent it a Raft message
@@ -88,6 +89,15 @@ func (m *Machine) joinOrFoundCluster() {
 		m.join.wantedCluster = wanted // m.joining stays: a broken link must not make the node forget for whom it has voted
 		m.mustSendHeartbeats = true
 	}
+}
+
+// stage returns the stage of this node's cluster, as other nodes should see it. A table that admits a second node says Formed, but that
+// node may never get it, and join another cluster. Without a store, the lone node must then still yield, or both clusters stay for ever.
+func (m *Machine) stage() shard.Stage {
+	if m.join.isStillAlone && m.cfg.Store == store.InMemory {
+		return shard.Alone
+	}
+	return m.table.Stage
 }
 
 // compareClusters returns a positive number if a node should rather be in the cluster of a than in that of b.

@@ -382,6 +382,7 @@ func (Saved) apply(m *Machine) {
 		m.planner.dropRequestsForRemoved(m.table, s.table)
 		m.planner.damper.observe(m.table, s.table, m.now)
 		m.recordListedProcesses(s.table)
+		m.join.isStillAlone = m.join.isStillAlone || s.table.Stage == shard.Alone
 		m.table = s.table
 		m.installedAt = m.now
 		m.mustSendHeartbeats = true
@@ -484,7 +485,7 @@ func (m *Machine) NextTickIn() time.Duration {
 func (m *Machine) Report() *Report {
 	t := m.table
 	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, WantedCluster: m.join.wantedCluster, Table: t.Term,
-		Applied: m.applied, Stage: t.Stage,
+		Applied: m.applied, Stage: m.stage(),
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence,
 		StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.peers.SlowPeers,

@@ -112,6 +112,7 @@ func (ev ReportReceived) apply(m *Machine) {
 
 	m.needsReconcile = m.needsReconcile || p.report == nil || p.report.hasUrgentChange(r)
 	p.report = r
+	m.join.isStillAlone = m.join.isStillAlone && r.Cluster != m.table.Cluster
 	p.reportedAfter = max(p.reportedAfter, ev.HeartbeatSentAt)
 	m.recordHeartbeatAck(p, ev.HeartbeatSentAt)
 }
