@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"gamed/internal/store"
@@ -49,21 +50,45 @@ func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 
 // checkBeforeNewTerms makes sure that the database still has what former owners have written, before a new owner's first batch. That batch
 // would hide the loss. Example: a zone fails with a node and the database's primary, and the standby lacks that node's last deposit.
+//
+// The database may also go back just after the check. So the batch must follow the last one that the check has seen.
 func (sw *StoreWriter) checkBeforeNewTerms(ctx context.Context, batches []*sealedBatch) error {
-	isNeeded := false
+	var first []*sealedBatch
 	for _, b := range batches {
-		if b.after == 0 && sw.partitions.opt.Store == store.InDatabase {
-			isNeeded = sw.expectStoredBatch(b.partitionID) || isNeeded
+		b.afterCheck = 0
+		if b.after == 0 && sw.partitions.opt.Store == store.InDatabase && sw.expectStoredBatch(b.partitionID) {
+			first = append(first, b)
 		}
 	}
-	if !isNeeded {
+	if len(first) == 0 {
 		return nil
 	}
 
-	if err := sw.checkDatabaseForLostWrites(ctx); !errors.Is(err, errWentBack) { // then everything is written again
+	if err := sw.checkDatabaseForLostWrites(ctx); err != nil && !errors.Is(err, errWentBack) { // then the batches are withdrawn
 		return err
 	}
+
+	sw.watching.Lock() // another check that has lowered lastBatches must have withdrawn the batches too
+	defer sw.watching.Unlock()
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	for _, b := range first {
+		b.afterCheck = sw.lastBatches[b.partitionID].Count
+	}
 	return nil
+}
+
+// refusalOf returns why the database has rejected a batch, or nil.
+func refusalOf(b *sealedBatch, refused []store.Refusal) *store.Refusal {
+	i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Partition == b.partitionID })
+	switch {
+	case i < 0:
+		return nil
+	case refused[i].Reason == store.WentBack && b.after == 0:
+		// The former owner's last batch may have come between the check and this one. So it waits, and is retried after another check.
+		return &store.Refusal{Partition: b.partitionID, Reason: store.Locked}
+	}
+	return &refused[i]
 }
 
 // expectStoredBatch records that the database has had a partition's storedBatch. It returns false if there is none.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -115,6 +116,7 @@ type sealedBatch struct {
 	changes     []*unsavedChanges // of these records
 	term        uint64            // set when it is taken
 	after       uint64
+	afterCheck  uint64 // stands in for an after of 0. Only the goroutine that writes the batch uses it, see checkBeforeNewTerms
 	serial      uint64
 	takenAt     time.Time
 	position    uint64
@@ -435,9 +437,9 @@ func (b *sealedBatch) byteSize() (bytes int) {
 	return bytes
 }
 
-// toStoreBatch decodes a batch. It needs no lock, because a batch does not change once it is taken.
+// toStoreBatch decodes a batch. It needs no lock, because no other goroutine changes a batch once it is taken.
 func (b *sealedBatch) toStoreBatch() store.Batch {
-	out := store.Batch{Partition: b.partitionID, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
+	out := store.Batch{Partition: b.partitionID, Erase: b.erase, Term: b.term, Serial: b.serial, After: cmp.Or(b.after, b.afterCheck),
 		Writes: make([]store.Write, len(b.records))}
 	for i, u := range b.changes {
 		w := store.Write{Key: b.records[i].key, Version: u.version, Follows: u.follows, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}

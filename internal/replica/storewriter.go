@@ -322,10 +322,7 @@ func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) err
 		sw.partitions.handleWriteResult(b, nil) // its epoch is over, so this only makes room for the next batch
 	}
 	for _, b := range sent {
-		var refusal *store.Refusal
-		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Partition == b.partitionID }); i >= 0 {
-			refusal = &refused[i]
-		}
+		refusal := refusalOf(b, refused)
 		sw.partitions.handleWriteResult(b, refusal)
 		sw.recordWriteResult(b, refusal)
 	}

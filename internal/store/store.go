@@ -93,7 +93,7 @@ type Batch struct {
 
 	Term   uint64 // database: the partition's term. A batch without writes only raises it
 	Serial uint64 // database: larger than that of the owner's earlier batches
-	After  uint64 // database: the Serial of the owner's last batch; 0: there was none
+	After  uint64 // database: the Serial of the batch that this one must follow; 0: it may follow any
 }
 
 // Refusal identifies a batch that a database rejected.
