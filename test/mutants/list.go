@@ -300,6 +300,15 @@ var mutants = []mutant{
 		tests:   "TestSimDatabase_GoesBackDuringLastStop",
 	},
 	{
+		name:    "first-batch-follows-any",
+		promise: "what is in memory is rewritten",
+		file:    "internal/replica/save.go",
+		old:     "cmp.Or(b.after, b.afterCheck)",
+		new:     "cmp.Or(b.after, 0)",
+		folder:  "test/sim",
+		tests:   "TestSimDatabase_GoesBackBeforeFirstBatch",
+	},
+	{
 		name:    "newcomer-forgets-claim",
 		promise: "what is in memory is rewritten",
 		file:    "internal/cluster/consensus/claim.go",
@@ -307,6 +316,15 @@ var mutants = []mutant{
 		new:     "if m.log != nil {\n\t\t\tc.highestCounter = c.last.Counter\n\t\t}",
 		folder:  "test/sim",
 		tests:   "TestSimRecovery_NewcomerKnowsItsClaim",
+	},
+	{
+		name:    "admission-ends-being-alone",
+		promise: "one history",
+		file:    "internal/cluster/consensus/founding.go",
+		old:     "if m.join.isStillAlone && m.cfg.Store == store.InMemory {",
+		new:     "if m.join.isStillAlone && m.table.Term == 0 {",
+		folder:  "internal/cluster/consensus",
+		tests:   "TestLoneNode_YieldsUntilSomebodyHasJoined",
 	},
 	{
 		name:    "dead-process-replaces-successor",

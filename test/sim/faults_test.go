@@ -120,7 +120,7 @@ func (f fault) applyToProcesses() (hasHappened bool) {
 		return w.grow()
 	case "drain", "stop":
 		n := f.node(1)
-		return n.runs() && len(w.stayingNodes()) > 1 && n.beginShutdown(f.words[0] == "stop")
+		return n.runs() && len(w.stayingNodes()) > 1 && w.mayDrain() && n.beginShutdown(f.words[0] == "stop")
 	case "stop-all":
 		for _, n := range w.slots {
 			hasHappened = w.survivesRestart() && n.runs() && n.beginShutdown(true) || hasHappened
@@ -128,7 +128,7 @@ func (f fault) applyToProcesses() (hasHappened bool) {
 		return hasHappened
 	case "move":
 		n := f.node(1)
-		return n.runs() && n.cordon(!n.isCordoned)
+		return n.runs() && (n.isCordoned || w.mayDrain()) && n.cordon(!n.isCordoned)
 	}
 	f.node(1).wakes = w.now() + f.duration(2)
 	return !f.node(1).dead

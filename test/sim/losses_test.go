@@ -150,8 +150,19 @@ func (w *world) survivesRestart() bool { return w.cfg.Store != store.InMemory &&
 
 // sparable reports whether gamed guarantees that no money is lost if n exits now. With a store it always does.
 func (w *world) sparable(n *node) bool {
-	mayDropCopy := w.database != nil && w.hasUnappliedProposal() // with a database a removed copy does not stay as a spare
+	isDrained := func(o *node) bool { return o != n && (o.draining || o.isCordoned) }
+	isShrinking := w.hasUnappliedProposal() || slices.ContainsFunc(w.liveNodes(), isDrained)
+	mayDropCopy := w.database != nil && isShrinking // with a database a removed copy does not stay as a spare
 	return w.survivesRestart() || w.isReplaceable(n) && !mayDropCopy
+}
+
+// mayDrain reports whether gamed guarantees that no money is lost if a node gives its partitions away now. With a database, the leader
+// drops that node's copies while it believes that their owner is alive. If the owner is dead, only the database has the state then.
+func (w *world) mayDrain() bool {
+	isThoughtAlive := func(n *node) bool {
+		return n.dead && slices.ContainsFunc(w.liveNodes(), func(o *node) bool { return o.machine.Table().Has(n.id) })
+	}
+	return w.goBack == nil || !slices.ContainsFunc(w.slots, isThoughtAlive)
 }
 
 // recordProposal is called for each message of a node.

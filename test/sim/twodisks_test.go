@@ -390,6 +390,33 @@ func TestSimDatabase_OwnerDiesWhileRewriting(t *testing.T) {
 	})
 }
 
+// The database goes back after Ann's new owner has checked it, and before that owner's first batch arrives.
+func TestSimDatabase_GoesBackBeforeFirstBatch(t *testing.T) {
+	seeds(t, 2, 20, func(w *world) {
+		w.idleTimeout = time.Hour
+		w.buildCluster(2, 0, true, "database")
+		ann := w.addClient("ann")
+		w.settle()
+		owner := w.ownerOf(annKey)
+		w.run(2*time.Second, nil) // no other partition loses a batch, which would show the rollback
+		w.goBack = w.database.Backup()
+		ann.deposit()
+		w.expect(time.Second, "the deposit", ann.hasReplies)
+		ann.leave()
+		ann.next = time.Hour
+		w.quiet = false
+		w.run(3*time.Second, nil)
+
+		w.database.OnAccess = func(isWrite bool) {
+			if isWrite && w.databaseLostAt == 0 {
+				w.do("go-back")
+			}
+		}
+		owner.kill(false)
+		w.run(3*time.Second, nil)
+	})
+}
+
 // The database goes back to before a recovery, just when the last node is told to stop. That node must still save its memory.
 func TestSimDatabase_GoesBackDuringLastStop(t *testing.T) {
 	seeds(t, 2, 20, func(w *world) {
