@@ -39,11 +39,25 @@ func (n *node) beginShutdown(isStop bool) (isBegun bool) {
 	defer n.w.scheduler.enter(n)()
 	n.draining = true
 	n.shutdown.began = n.w.now()
+	n.stepQueuedDrains()
 	n.step(consensus.Drain{On: true, IsStop: isStop})
 	if n.core.StoreWriter != nil {
 		n.core.StoreWriter.WriteWithoutDelay()
 	}
 	return true
+}
+
+// stepQueuedDrains keeps the order of a real node, in which the end of an earlier drain cannot overtake the stop.
+func (n *node) stepQueuedDrains() {
+	queued := n.events
+	n.events = nil
+	for _, ev := range queued {
+		if _, isDrain := ev.(consensus.Drain); isDrain {
+			n.step(ev)
+		} else {
+			n.events = append(n.events, ev)
+		}
+	}
 }
 
 func (n *node) continueShutdown() {
