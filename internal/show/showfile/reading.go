@@ -11,8 +11,8 @@ import (
 // Reading is an interpretation of a table's column of correct answers. "2" can be the second choice, the third, or the one with that text.
 type Reading string
 
-// The readings. FromOne and FromZero differ only for plain numbers: a letter, or a heading such as "Option 2", names the same choice in
-// both.
+// The readings. They differ for plain numbers. A letter, or a heading such as "Option 2", names the same choice in all of them, unless it
+// is the text of a choice and the reading is AsText.
 const (
 	FromOne  Reading = "from-1"
 	FromZero Reading = "from-0"
@@ -102,7 +102,9 @@ func detectReading(header sheetHeader, table []sheetRow) (Reading, error) {
 	}
 
 	candidates := listCandidates(rows)
-	fitting := slices.DeleteFunc(slices.Clone(candidates), func(c Candidate) bool { return c.Misfits > 0 })
+	fitting := slices.DeleteFunc(slices.Clone(candidates), func(c Candidate) bool {
+		return c.Misfits > 0 || c.Reading == AsText && !mayBeTexts(rows)
+	})
 	switch {
 	case len(fitting) > 1:
 		err := newReadingError(rows, fitting)
@@ -112,6 +114,14 @@ func detectReading(header sheetHeader, table []sheetRow) (Reading, error) {
 		return "", newReadingError(rows, candidates)
 	}
 	return fitting[0].Reading, nil
+}
+
+// mayBeTexts reports whether AsText is plausible for rows that it fits. Among letters it is so only if a number may be a text, as when the
+// answer to "2 + 2?" is 4. A table of letters is not in doubt just because one question asks for vitamin A.
+func mayBeTexts(rows []answerRow) bool {
+	isLetter := func(r answerRow) bool { return r.cells.findCorrectText() == nil }
+	isNumber := func(r answerRow) bool { return isWholeNumber(r.cells["correct"]) }
+	return !slices.ContainsFunc(rows, isLetter) || slices.ContainsFunc(rows, isNumber)
 }
 
 // newReadingError builds the error. As its example it takes the row for which the candidates give the most different answers.
@@ -150,20 +160,25 @@ func isListSeparator(r rune) bool { return strings.ContainsRune(" \t\n,;.", r) }
 
 // apply returns the indexes of a row's correct choices, or nil if the reading does not fit the row.
 func (r Reading) apply(cells namedCells) (correct []int) {
-	choices, numbers := cells.listChoices()
 	if r == AsText {
-		return findText(choices, cells["correct"])
+		if correct = cells.findCorrectText(); correct != nil {
+			return correct
+		}
 	}
 
+	_, numbers := cells.listChoices()
 	cell := zeroDecimals.ReplaceAllString(strings.ToLower(cells["correct"]), " ")
 	positions := headingWord.ReplaceAllString(cell, " ")
 	namesHeading := positions != cell
 	for position := range strings.FieldsFuncSeq(positions, isListSeparator) {
 		number, err := strconv.Atoi(position)
-		if err != nil && len(position) == 1 {
+		switch isPlainNumber := err == nil && !namesHeading; {
+		case err != nil && len(position) == 1:
 			number = int(position[0]) - 'a' + 1
-		} else if err == nil && r == FromZero && !namesHeading {
+		case isPlainNumber && r == FromZero:
 			number++
+		case isPlainNumber && r == AsText:
+			return nil
 		}
 
 		index := slices.Index(numbers, number)
@@ -176,8 +191,11 @@ func (r Reading) apply(cells namedCells) (correct []int) {
 	return correct
 }
 
-// findText returns the index of the choice with this text, or nil. It falls back to ignoring case if exactly one choice matches then.
-func findText(choices []string, text string) []int {
+// findCorrectText returns the index of the choice whose text is in the column of correct answers, or nil. It falls back to ignoring case
+// if exactly one choice matches then.
+func (c namedCells) findCorrectText() []int {
+	choices, _ := c.listChoices()
+	text := c["correct"]
 	if i := slices.Index(choices, text); i >= 0 {
 		return []int{i}
 	}
@@ -197,6 +215,9 @@ func (d *draft) setCorrectCell(cells namedCells, reading Reading) {
 		d.noteChange("correct answer %.40q is left out: a poll has none", cell)
 	case correct != nil:
 		d.correct = correct
+		if reading == AsText && cells.findCorrectText() == nil { // "C" may have been meant as "Vitamin C"
+			d.noteChange("correct answer %.40q is no choice's text, and is read as the position of %.40q", cell, d.Choices[correct[0]])
+		}
 	case reading == AsText:
 		d.markUnplayable("correct answer %.40q: want the text of an answer, as in the other rows, or the word poll", cell)
 	default:

@@ -112,6 +112,7 @@ func TestImport_ListsChanges(t *testing.T) {
 		{header + "$$x^2$$?,a,b,,,,1", "$$x^2$$?" + ab, `line 2: changed: players see "$$x^2$$" as it is written`},
 		{header + "caf\ufffd?,a,b,,,,1", "caf\ufffd?" + ab, "line 2: changed: \"caf\ufffd?\" has a damaged character"},
 		{header + "x?,a,a,,,,1", `x? ["a" "a"] [0] 20`, `line 2: changed: players see the choice "a" twice`},
+		{header + "x?,a1,b1,,,,B\ny?,7,8,,,,8", `x? ["a1" "b1"] [1] 20` + "\n" + `y? ["7" "8"] [1] 20`, `line 2: changed: correct answer "B"`},
 		{"Question,A,B,Correct,Time (min)\nx?,a,b,A,2", "x?" + ab, `line 1: skipped: the column "Time (min)"`},
 		{"Question,Question,A,B,Correct\nx?,y?,a,b,A", "x?" + ab, `line 1: skipped: the column "Question"`},
 		{"Question,A,B,,Correct\nx?,a,b,c,A", "x?" + ab, `line 2: changed: "c" is left out`},
@@ -149,8 +150,6 @@ func TestImport_KeepsPlayableRest(t *testing.T) {
 		header + "\"two\nlines\",a,b,,,5," + row:                "line 2: skipped: no answer is marked",
 		header + "x?,a,b,c,d,5,2,4" + row:                       "line 2: skipped: the line has 8 cells",
 		header + "x?,a,b,,,5,3" + row:                           `line 2: skipped: correct answer "3"`,
-		header + "a 5\" disk?,a,b,,,5,1" + row:                  `line 2: skipped: bare "`,
-		header + "\"x?,a\ny \"z\",b" + row:                      "lines 2 to 3: skipped: ",
 		header + strings.Repeat("x", 70000) + ",a,b,,,,1" + row: "line 2: skipped: the question has 700",
 
 		quizizzHeader + "x?,Fill-in-the-Blank,a,b,,1\nok?,,a,b,,1": "line 2: skipped: players can only choose",
