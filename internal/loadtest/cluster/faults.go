@@ -146,6 +146,17 @@ func (f *Faults) FirstAt() (at time.Duration, ok bool) {
 // recopyTime is how long a cluster may need to replace the copies of a dead node.
 const recopyTime = 5 * time.Second
 
+// Schedule returns the time of each fault, in the order of Run. f may be nil.
+func (f *Faults) Schedule() (times []time.Duration) {
+	if f == nil {
+		return nil
+	}
+	for _, s := range f.steps {
+		times = append(times, s.at)
+	}
+	return times
+}
+
 // HasPowerCut reports whether the faults kill all replicas of some partitions: the only node, or two nodes at about the same time. f may be
 // nil.
 func (f *Faults) HasPowerCut(nodes int) bool {

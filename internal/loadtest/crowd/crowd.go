@@ -272,7 +272,7 @@ func (c *Crowd) BuildReport(scenario string, violations ...check.Violation) *rep
 	}
 
 	r.AddViolations(found.List()...)
-	r.AddMeasurements(c.Meter.Timeline(), c.Meter.FaultWaits())
+	r.AddMeasurements(c.Meter.Timeline(), c.Meter.FaultWaits(), c.Faults.Schedule())
 	r.Lossy = c.Lossy()
 	r.SetEvents(c.Meter.Events())
 	r.Seconds = time.Since(c.began).Seconds()

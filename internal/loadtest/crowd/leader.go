@@ -233,7 +233,7 @@ func (l *leader) mergeResults() *report.Report {
 		}
 	}
 
-	r.AddMeasurements(&l.timeline, waits)
+	r.AddMeasurements(&l.timeline, waits, l.Faults.Schedule())
 	r.SetEvents(events)
 	if r.Show != nil && !r.Interrupted {
 		r.JudgeShow()

@@ -32,7 +32,7 @@ func example() *Report {
 	}
 
 	report := &Report{Version: Version, Scenario: "bank", Players: 500, Nodes: 2}
-	report.AddMeasurements(&t, []measure.Bins{{{150_000, 40}, {90_000, 100}}})
+	report.AddMeasurements(&t, []measure.Bins{{{150_000, 40}, {90_000, 100}}}, nil)
 	report.Violations = []check.Violation{{Kind: check.MoneyLost, Count: 1, Examples: []string{"</script><b>ann</b> has 5"}}}
 	return report
 }

@@ -5,6 +5,7 @@ package report
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -180,11 +181,20 @@ type Roamed struct {
 
 // Outage describes a fault's impact on the players.
 type Outage struct {
-	At       int             `json:"t"` // seconds since the start
+	At       int             `json:"t"`               // seconds since the start
+	Due      *float64        `json:"due_s,omitempty"` // its time in the schedule, which begins after the setup; nil without a schedule
 	Fault    string          `json:"fault"`
 	Players  int64           `json:"players"`          // players who waited for a reply or a push longer than noticeableWait
 	Waited   measure.Latency `json:"unserved"`         // the longest wait of each of them
 	Measured int64           `json:"measured_players"` // players who waited for anything, however briefly. The others' service is unknown
+}
+
+// describeTime leads with the time that the user has asked for. The timeline includes the setup, so it shows the fault later.
+func (o Outage) describeTime() string {
+	if o.Due == nil || *o.Due == float64(o.At) {
+		return fmt.Sprintf("at %d s", o.At)
+	}
+	return fmt.Sprintf("at %v s (second %d of the run)", *o.Due, o.At)
 }
 
 // noticeableWait is how long a player waits before it counts as affected by a fault.
@@ -232,8 +242,8 @@ func NewRow(s *measure.Second) Row {
 	return r
 }
 
-// AddMeasurements adds the measurements. waits has the players' waiting times after each fault.
-func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
+// AddMeasurements adds the measurements. For each fault, waits has the players' waiting times after it, and schedule its planned time.
+func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins, schedule []time.Duration) {
 	sum := t.Sum()
 	took := sum.Took.Histogram()
 	r.Answer = took.Latency()
@@ -276,7 +286,11 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 
 		for _, f := range row.Faults {
 			o := Outage{At: row.At, Fault: f}
-			if n := len(r.Faults); n < len(waits) {
+			n := len(r.Faults)
+			if n < len(schedule) {
+				o.Due = new(schedule[n].Seconds())
+			}
+			if n < len(waits) {
 				o.Waited = waits[n].Over(noticeableWait).Histogram().Latency()
 				o.Players = o.Waited.Count
 				o.Measured = waits[n].Histogram().Latency().Count

@@ -193,8 +193,19 @@ func TestReport_SlightLatenessExcusesNoSlowCluster(t *testing.T) {
 
 func TestReport_CountsNodesBehindProxy(t *testing.T) {
 	r := &Report{Nodes: 1}
-	r.AddMeasurements(&measure.Timeline{Seconds: []measure.Second{{Nodes: map[string]int64{"a": 1, "b": 1}}}}, nil)
+	r.AddMeasurements(&measure.Timeline{Seconds: []measure.Second{{Nodes: map[string]int64{"a": 1, "b": 1}}}}, nil, nil)
 	if r.Nodes != 2 {
 		t.Errorf("Nodes = %d, want 2", r.Nodes)
+	}
+}
+
+func TestReport_NamesFaultByItsScheduledTime(t *testing.T) {
+	var r Report
+	timeline := measure.Timeline{Seconds: []measure.Second{{At: 10, Faults: []string{"kill n2"}}}}
+	r.AddMeasurements(&timeline, nil, []time.Duration{5 * time.Second})
+	var text strings.Builder
+	r.WriteText(&text)
+	if want := "kill n2 at 5 s (second 10 of the run)"; !strings.Contains(text.String(), want) {
+		t.Errorf("report = %s, want %q", &text, want)
 	}
 }

@@ -61,7 +61,7 @@ func (r *Report) writeResults(line func(name, format string, args ...any)) {
 
 	r.writeScenarioDetails(line)
 	for _, f := range r.Faults {
-		line("fault", "%s at %d s: %s", f.Fault, f.At, f.describeWaits(r))
+		line("fault", "%s %s: %s", f.Fault, f.describeTime(), f.describeWaits(r))
 	}
 	if r.Reconnect != nil {
 		line("reconnect", "%v", *r.Reconnect)

@@ -102,7 +102,7 @@ func (r *Report) describeLoad() (sentences []string) {
 	}
 	for _, f := range r.Faults {
 		if r.OK && r.Calls > 0 && f.Measured == 0 {
-			sentences = append(sentences, fmt.Sprintf("No call was made after %q at %d s", f.Fault, f.At))
+			sentences = append(sentences, fmt.Sprintf("No call was made after %q %s", f.Fault, f.describeTime()))
 			break
 		}
 	}
