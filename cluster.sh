@@ -62,8 +62,12 @@ fi
 
 compose() { (cd "$root" && "${compose_command[@]}" "$@"); }
 
-# run_once SERVICE ARGUMENT… runs a new container of a service. Its input and output are those of the caller, byte for byte.
-run_once() { compose run --rm --no-deps -T "$@"; }
+# run_service FLAG… SERVICE ARGUMENT… runs a new container of a service, and keeps Compose from reporting its creation.
+# It uses a variable, because older versions of Compose reject the flag --progress.
+run_service() { COMPOSE_PROGRESS=quiet compose run --rm --no-deps "$@"; }
+
+# run_once is run_service without a terminal. Its input and output are those of the caller, byte for byte.
+run_once() { run_service -T "$@"; }
 
 inspect() { docker inspect --format "$1" "$2"; }
 
@@ -468,6 +472,7 @@ restore() {
 		done
 	fi
 	run_once gamed-1 restore - --data-dir /data <"$file" >&2 || fail "the restore has failed. Run it again with --replace"
+	say "starting the nodes"
 	# Of five nodes, three empty ones could found a cluster without the first.
 	compose up --detach --no-build gamed-1 gamed-2 gamed-3 >&2
 	# A node counts as ready only when each partition has its second disk, and until then it says how many are left.
@@ -639,7 +644,7 @@ scale:* | upgrade:* | rollback:* | restart:* | backup:* | restore:* | renew:* | 
 *)
 	status=0
 	if [ -t 0 ] && [ -t 1 ]; then
-		compose run --rm --no-deps cli "$@" || status=$?
+		run_service cli "$@" || status=$?
 	else
 		run_once cli "$@" || status=$?
 	fi

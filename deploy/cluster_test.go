@@ -146,8 +146,9 @@ func (s *stack) testOneAddress(t *testing.T) {
 		}
 	}
 
-	if out := s.shell("./cluster.sh check"); !strings.Contains(out, "3 nodes, the cluster is healthy") {
-		t.Errorf("cluster.sh check printed %q, want 3 healthy nodes", out)
+	out := s.shell("./cluster.sh check 2>&1")
+	if !strings.Contains(out, "3 nodes, the cluster is healthy") || strings.Contains(out, "Container") {
+		t.Errorf("cluster.sh check printed %q, want 3 healthy nodes, and no progress of Compose", out)
 	}
 }
 

@@ -53,7 +53,7 @@ in a temporary file until it is verified: in the data directory, or else in TMPD
 			return err
 		}
 
-		fmt.Fprintln(e.Stderr, "restored: now start the nodes")
+		fmt.Fprintln(e.Stderr, "the backup is in the store, from which the nodes will start")
 		return printBackup(e.Stdout, summary)
 	})
 	return cmd
