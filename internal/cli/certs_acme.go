@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/net/netutil"
 
 	"gamed/internal/auth"
+	"gamed/internal/base/limit"
 	"gamed/internal/base/logging"
 	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
@@ -87,11 +87,8 @@ func (s acmeService) run(ctx context.Context, challengeAddr, healthAddr string) 
 		return cmdkit.UsageError(fmt.Errorf("--listen: %w", err))
 	}
 
-	// The challenge is the handshake itself. Package http limits its time, and then closes the connection, whose protocol it does not know.
-	challenges := &http.Server{ReadHeaderTimeout: challengeTimeout, ErrorLog: log.New(io.Discard, "", 0)}
-	go func() {
-		_ = challenges.Serve(tls.NewListener(netutil.LimitListener(l, maxChallengeConns), s.manager.ChallengeConfig()))
-	}()
+	rare := &logging.Throttle{To: s.log}
+	challenges := serveChallenges(l, maxChallengeConns, s.manager.ChallengeConfig(), rare)
 	defer challenges.Close()
 
 	stop, err := serveReadiness(healthAddr, s.findTrouble)
@@ -104,13 +101,33 @@ func (s acmeService) run(ctx context.Context, challengeAddr, healthAddr string) 
 	defer ordering.Wait()
 	ordering.Go(func() { s.manager.Run(ctx) })
 
-	rare := logging.Throttle{To: s.log}
 	for range wait.Ticks(ctx, time.Second) {
 		if err := s.publish(); err != nil {
 			rare.Warn("publish", "cannot write the certificate. Check the free disk space", "file", s.file, "err", err)
 		}
 	}
 	return nil
+}
+
+// serveChallenges accepts handshakes until the server is closed. Beyond maxConns it closes the oldest connection, so a client that stalls
+// its own cannot keep the certificate authority out. All come from the proxy, so an address has no lower limit.
+func serveChallenges(l net.Listener, maxConns int, settings *tls.Config, rare *logging.Throttle) *http.Server {
+	slots := limit.NewSlots(maxConns, maxConns)
+	var reported uint64 // only the goroutine that accepts uses it
+
+	// The challenge is the handshake itself. Package http limits its time, and then closes the connection, whose protocol it does not know.
+	server := &http.Server{ReadHeaderTimeout: challengeTimeout, ErrorLog: log.New(io.Discard, "", 0)}
+	server.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+		if closed := slots.EvictedCount(); closed > reported {
+			reported = closed
+			rare.Warn("flood", "the challenge port is full, and closes its oldest connections. If orders fail, block the client in the firewall",
+				"limit", maxConns, "closed", closed)
+		}
+		return ctx
+	}
+
+	go func() { _ = server.Serve(tls.NewListener(slots.Listener(l), settings)) }()
+	return server
 }
 
 func (s acmeService) publish() error {

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"golang.org/x/net/netutil"
+	"gamed/internal/base/limit"
 )
 
 const (
@@ -37,5 +37,5 @@ func (n *Node) redirectPlainHTTP(ctx context.Context) {
 	})
 	server.SetKeepAlivesEnabled(false)
 	context.AfterFunc(ctx, func() { _ = server.Close() })
-	_ = server.Serve(netutil.LimitListener(l, maxRedirectConns)) // returns on Close
+	_ = server.Serve(limit.NewSlots(maxRedirectConns, maxRedirectConns).Listener(l)) // returns on Close
 }

@@ -58,6 +58,32 @@ func (s *Slots) Take(c net.Conn) *Slot {
 	return slot
 }
 
+// Listener returns a listener whose connections each hold a slot until they are closed.
+func (s *Slots) Listener(l net.Listener) net.Listener { return slotListener{Listener: l, pool: s} }
+
+type slotListener struct {
+	net.Listener
+	pool *Slots
+}
+
+func (l slotListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return slotConn{Conn: c, slot: l.pool.Take(c)}, nil
+}
+
+type slotConn struct {
+	net.Conn
+	slot *Slot
+}
+
+func (c slotConn) Close() error {
+	c.slot.Release()
+	return c.Conn.Close()
+}
+
 // addAndEvictIfFull adds a slot. If there are too many then, it removes one and returns it.
 func (s *Slots) addAndEvictIfFull(slot *Slot) (evicted *Slot) {
 	s.mu.Lock()

@@ -91,3 +91,18 @@ func TestSlots_NeverEvictProtected(t *testing.T) {
 		t.Errorf("InUse = %d, want 1", p.InUse())
 	}
 }
+
+type endlessListener struct{ net.Listener }
+
+func (endlessListener) Accept() (net.Conn, error) { return &conn{from: "10.0.0.1:1000"}, nil }
+
+func TestSlots_ListenerReleasesAtClose(t *testing.T) {
+	p := NewSlots(1, 1)
+	l := p.Listener(endlessListener{})
+	for range 3 {
+		c, _ := l.Accept()
+		if p.InUse() != 1 || c.Close() != nil || p.InUse() != 0 {
+			t.Fatalf("slots in use = %d, want 1 while the connection is open, and 0 afterwards", p.InUse())
+		}
+	}
+}
