@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -46,6 +47,31 @@ func TestStoreCommands(t *testing.T) {
 
 	runStore(t, cmdkit.ExitProblem, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
 	runStore(t, cmdkit.ExitUsage, "", "check")
+}
+
+// An operator brings a damaged account back with the line that gamed store check prints. Bob's mark keeps no state.
+func TestStoreCheck_PrintsOlderStateForImport(t *testing.T) {
+	dir := t.TempDir()
+	runStore(t, cmdkit.ExitOK, exportLine("player/ann", 5, 1, storedState("older")), "import", "--data-dir", dir)
+	s, err := files.Open(dir, files.Options{})
+	testkit.Must(t, err)
+	for _, key := range []string{"player/ann", "player/bob"} {
+		mark := store.DamageMark(key, store.Version{Term: 9, Count: 1})
+		_, err := s.Save(t.Context(), 0, []store.Batch{{Partition: shard.PartitionOf(key), Writes: []store.Write{mark}}})
+		testkit.Must(t, err)
+	}
+	testkit.Must(t, s.Close())
+
+	out := runStore(t, cmdkit.ExitProblem, "", "check", "--data-dir", dir)
+	match := regexp.MustCompile(`✗ player/ann is damaged\n  This older state .*\n(\{.*\n)`).FindStringSubmatch(out)
+	if match == nil || !strings.Contains(out, "✗ player/bob is damaged\n") || strings.Count(out, "This older state") != 1 {
+		t.Fatalf("check printed %q, want both players, and an older state only for ann", out)
+	}
+
+	runStore(t, cmdkit.ExitOK, match[1], "import", "--data-dir", dir, "--force")
+	if got := stateOf(t, dir, "player/ann"); got != "older" {
+		t.Errorf("state after the import = %q, want older", got)
+	}
 }
 
 func storedState(text string) string {
