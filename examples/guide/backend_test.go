@@ -29,7 +29,10 @@ type studio struct {
 	backend, operator *admin.Client
 }
 
-const signingKey = "abcabcabcabcabcabcabcabcabcabcabcabc"
+const (
+	signingKey = "abcabcabcabcabcabcabcabcabcabcabcabc"
+	adminToken = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+)
 
 func startStudio(t *testing.T, games ...game.Game) *studio {
 	dir := t.TempDir()
@@ -37,7 +40,8 @@ func startStudio(t *testing.T, games ...game.Game) *studio {
 	operator := strings.Repeat("o", 32)
 	keys := `{"keys":[{"kty":"oct","kid":"k","alg":"HS256","k":"` + strings.Repeat("YWJj", len(signingKey)/3) + `"}]}`
 	testkit.Must(t, os.WriteFile(dir+"/keys", []byte(keys), 0o600))
-	testkit.Must(t, os.WriteFile(dir+"/tokens", []byte("backend shop "+backend+"\noperator eve "+operator+"\n"), 0o600))
+	tokens := "backend shop " + backend + "\noperator eve " + operator + "\nadmin root " + adminToken + "\n"
+	testkit.Must(t, os.WriteFile(dir+"/tokens", []byte(tokens), 0o600))
 
 	node, err := gamed.New(gamed.Options{Games: games}, "--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0",
 		"--admin=127.0.0.1:0", "--auth=jwt", "--auth-issuer=login", "--auth-claims=name,groups", "--guests", "--idle=1s",

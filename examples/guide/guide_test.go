@@ -21,6 +21,7 @@ import (
 	"gamed/game"
 	"gamed/game/crowd"
 	"gamed/game/gametest"
+	"gamed/game/monitor"
 	"gamed/protocol"
 )
 
@@ -692,4 +693,91 @@ func TestWorld_AvatarIsInOneZone(t *testing.T) {
 	w.Restart()
 	want(t, w.Player("ann").OK("avatar:", "where", nil), `{"zone":"cave","next":"","gold":0}`)
 	w.Player("ann").OK("zone:cave", "join", nil)
+}
+
+const oldestBuild = 42
+
+type app struct {
+	Build int `msgpack:",optional"` // 0 for an app that is too old to send it
+}
+
+func admit(_ *game.None, _ *game.RoomContext, in app) error {
+	if in.Build < oldestBuild {
+		return game.Refuse(protocol.CodeForbidden, "update the app")
+	}
+	return nil
+}
+
+var plaza = game.Game{Name: "plaza", Room: game.RoomOf(game.OnJoin(admit))}
+
+func TestPlaza_TellsOldAppsToUpdate(t *testing.T) {
+	w := gametest.New(t, game.Game{Name: "plaza", Room: game.RoomOf[game.None]()})
+	w.Player("member").OK("plaza:a", "join", nil)
+	w.Restart(plaza)
+
+	for _, sent := range []any{nil, gametest.JSON(`{}`), gametest.JSON(`{"build":41}`)} {
+		code, reply := w.Player("ann").Call("plaza:a", "join", sent)
+		if code != protocol.CodeForbidden || !bytes.Contains(reply, []byte("update the app")) {
+			t.Errorf("join with %v = %s %s, want forbidden with the advice to update", sent, code, reply)
+		}
+	}
+
+	w.Player("bob").OK("plaza:a", "join", gametest.JSON(`{"build":42}`))
+	if got := w.Members("plaza:a"); !slices.Equal(got, []string{"member", "bob"}) {
+		t.Errorf("members = %v, want the earlier member and the new app", got)
+	}
+}
+
+type circle struct{ Friends []string }
+
+func (f *circle) befriend(_ *game.PlayerContext, friend string) error {
+	f.Friends = append(f.Friends, friend)
+	return nil
+}
+
+func (f *circle) refresh(c *game.PlayerContext, _ game.None) (game.None, error) {
+	for _, friend := range f.Friends {
+		monitor.Find(c, friend)
+	}
+	return game.None{}, nil
+}
+
+func (f *circle) found(c *game.PlayerContext, friend string, isConnected bool, err error) {
+	if err == nil || game.IsNotFound(err) { // after another error, the app keeps what it shows
+		c.Push("online", map[string]bool{friend: isConnected})
+	}
+}
+
+var friends = game.Game{Name: "friends", Player: game.PlayerOf(
+	game.OnDeliver("befriend", (*circle).befriend), game.On("refresh", (*circle).refresh), monitor.OnFound((*circle).found))}
+
+func TestFriends_ShowsWhoIsOnline(t *testing.T) {
+	w := gametest.New(t, friends)
+	ann := w.Player("ann")
+	bob := w.Player("bob")
+	for _, friend := range []string{"bob", "eve"} {
+		w.Deliver(game.Address{}, game.Address{Player: "ann", Topic: "friends:"}, "befriend", friend)
+	}
+	ann.Refused(protocol.CodeNotFound, "friends:", "befriend", "stranger")
+
+	expect := func(when string, isBobOnline bool) {
+		t.Helper()
+		ann.OK("friends:", "refresh", nil)
+		var got []string
+		for _, push := range ann.Pushes() {
+			got = append(got, push.String())
+		}
+		slices.Sort(got)
+		if want := []string{`- online {"bob":` + strconv.FormatBool(isBobOnline) + "}", `- online {"eve":false}`}; !slices.Equal(got, want) {
+			t.Errorf("%s: pushes = %q, want %q", when, got, want)
+		}
+	}
+
+	expect("at first", true)
+	bob.Drop()
+	expect("after bob's connection dropped", false)
+	bob.Resume()
+	expect("after bob resumed", true)
+	bob.End()
+	expect("after bob's session ended", false)
 }
