@@ -77,8 +77,8 @@ var codeTable = [...]struct {
 }{
 	{CodeBusy, ClassRetry, "a queue on the way is full, or 64 calls are pending: retry with the same ref a little later"},
 	{CodeUnavailable, ClassRetry, "the owner or the store cannot be reached now: retry with the same ref after retry_ms"},
-	{CodeMoved, ClassRetry, "the entity is moving to another node: retry with the same ref immediately"},
-	{CodeDegraded, ClassRetry, "the cluster cannot do this safely while it is degraded: retry with the same ref after retry_ms"},
+	{CodeMoved, ClassRetry, "only in GOAWAY, when the connection needs a resume: reconnect after retry_ms, and resume"},
+	{CodeDegraded, ClassRetry, "gamed never sends this code: if a game does, retry with the same ref after retry_ms"},
 	{CodeRateLimited, ClassRetry, "too many frames: slow down, retry with the same ref after retry_ms"},
 	{CodeDraining, ClassRetry, "this node is draining: connect to one of addrs and resume"},
 	{CodeShutdown, ClassRetry, "this node is shutting down: connect to one of addrs, or here after retry_ms, and resume"},

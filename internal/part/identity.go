@@ -90,5 +90,6 @@ func (c *Context) RequireRole(role string, isRoutine bool) bool {
 	return c.Message.HasRole(role)
 }
 
-// ErasedText is the text of the not_found with which an erased player rejects messages.
+// ErasedText is the text of the not_found with which an erased player rejects messages. It is a format: game.IsReceiverErased
+// compares it, and the sender may run another release.
 const ErasedText = "the player was erased"

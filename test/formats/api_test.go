@@ -3,7 +3,6 @@
 package formats
 
 import (
-	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,25 +17,44 @@ var (
 	changedName = regexp.MustCompile(`^- (?:package \S+?/|\./)?([^:,]+)[:,]`)
 	notPublic   = regexp.MustCompile(`^(test|examples|deploy|cmd)\b`)
 
-	nameTable = regexp.MustCompile(`(?m)^\| old name \| .*\n((?:\|.*\n)+)`)
-	goName    = regexp.MustCompile("`([\\w./]+)`")
+	// gameName matches a name in the package of a built-in game. Its group omits fields and methods, as in trivia.Credit.
+	gameName = regexp.MustCompile(`^games/(\w+\.\w+)`)
+	// gameSetup matches the names that register or configure a game.
+	gameSetup = regexp.MustCompile(`\.(Game|New|Options)$|^odds\.(Ingest|Caller)$`)
 )
 
-// TestPublicAPI_ChangesOnlyAsListed fails for an incompatible change that the changelog does not list, and for a listed one that was not
-// made. Only 0.5 has such a list.
-func TestPublicAPI_ChangesOnlyAsListed(t *testing.T) {
+func TestPublicAPI_OnlyGrows(t *testing.T) {
 	predecessor := testkit.PredecessorSource(t, root)
-	changes := incompatibleChanges(t, predecessor)
-	listed := listedOldNames(t, predecessor)
+	manual := joinFiles(t, predecessor, `README\.md|docs/(tutorials|guides|reference|how-it-works)/.*\.md`)
 
-	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		if !slices.Contains(listed, name) {
-			t.Errorf("%s is incompatible with the predecessor, and the public API may only grow: %s", name, changes[name])
+	var breaks []string
+	for name, change := range incompatibleChanges(t, predecessor) {
+		if !isExempt(name, manual) {
+			breaks = append(breaks, change)
 		}
 	}
-	for _, name := range listed {
-		if changes[name] == "" {
-			t.Errorf("the changelog lists the old name %s, but it has not changed", name)
+	slices.Sort(breaks)
+	report(t, breaks)
+}
+
+// isExempt reports whether a name belongs to a built-in game, does not register or configure it, and is not in the manual.
+func isExempt(name, manual string) bool {
+	match := gameName.FindStringSubmatch(name)
+	if match == nil || gameSetup.MatchString(match[1]) {
+		return false
+	}
+	return !regexp.MustCompile(`\b` + regexp.QuoteMeta(match[1]) + `\b`).MatchString(manual)
+}
+
+func TestPublicAPI_ExemptsOnlyDetailsOfGames(t *testing.T) {
+	for name, want := range map[string]bool{
+		"games/trivia.Pace": true, "games/cards.Table.Seats": true, "games/trivia.Cred": true,
+
+		"games/trivia.Credit.Amount": false, "games/trivia.Options.Prizes": false, "games/bank.Game": false,
+		"games/bank": false, "games.All": false, "game.Table": false,
+	} {
+		if got := isExempt(name, "It gets a `trivia.Credit`."); got != want {
+			t.Errorf("isExempt(%s) = %t, want %t", name, got, want)
 		}
 	}
 }
@@ -66,27 +84,4 @@ func incompatibleChanges(t *testing.T, predecessor string) map[string]string {
 		}
 	}
 	return changes
-}
-
-// listedOldNames returns the first column of the tables of old names that the changelog has gained since the predecessor. A name without
-// a package has that of the name before it.
-func listedOldNames(t *testing.T, predecessor string) (names []string) {
-	const file = "CHANGELOG.md"
-	heading := regexp.MustCompile(`\n## .*\n`).FindString(readFiles(t, predecessor, file)[file])
-	unreleased, _, _ := strings.Cut(readFiles(t, root, file)[file], heading)
-
-	for _, table := range nameTable.FindAllStringSubmatch(unreleased, -1) {
-		for row := range strings.Lines(table[1]) {
-			inPackage := ""
-			for _, match := range goName.FindAllStringSubmatch(strings.Split(row, "|")[1], -1) {
-				name := match[1]
-				if name[0] < 'a' {
-					name = inPackage + "." + name
-				}
-				inPackage, _, _ = strings.Cut(name, ".")
-				names = append(names, name)
-			}
-		}
-	}
-	return names
 }

@@ -4,12 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/internal/auth"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/testkit"
+	"gamed/protocol"
 )
 
 // Nodes compute these values independently, and must agree. The wanted ones were printed by the code of 0.3.0.
@@ -36,5 +38,12 @@ func TestDerivedValues_AreStable(t *testing.T) {
 		if c.got != c.want {
 			t.Errorf("%s = %v, want %v", name, c.got, c.want)
 		}
+	}
+}
+
+// The rejection may come from a node of another release, or from a stored outcome.
+func TestIsReceiverErased_KnowsReleasedText(t *testing.T) {
+	if !game.IsReceiverErased(game.Refuse(protocol.CodeNotFound, "the player was erased")) {
+		t.Error("IsReceiverErased = false for the text that 0.5.0 sends, want true")
 	}
 }

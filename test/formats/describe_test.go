@@ -31,7 +31,7 @@ var (
 		`^(state/names|timing/timing|placement/placement|envelope/keys|protocol/codes|codec/merge)\.go `,
 		` (envelope\.(Kind|Flags)|part\.Class|replica\.action|mesh\.Lane|shard\.Role|outcome\.Phase|store\.Kind|(protocol|wire)\.Kind)$`,
 		` (Partitions|raftTickInterval|heartbeatTicks|electionTicks) `,
-		` (metaFormat|markerLength|schemaVersion|stateFormat|loginShift|sessionIDSize|recordBytes) `,
+		` (metaFormat|markerLength|schemaVersion|stateFormat|loginShift|sessionIDSize|recordBytes|ErasedText) `,
 		`^archive/backup\.go format `,
 		` (member(Away|Missed|GotTargetedPush)|frame(Hello|Welcome|Refuse|Ping|Pong|Link)|(prize|refused)Slot) `,
 		` \w*(Event|Table|Timer|Prefix|Topic|Role|Tag|Group|Separator) untyped string$`,
@@ -41,6 +41,9 @@ var (
 
 	// unsharedConstants count the values of an enumeration, or only look like shared ones.
 	unsharedConstants = regexp.MustCompile(`(Count|\.actions|\.dnsPrefix|\.noSuchTable)$|^(routes|wordmode|handlers)\.`)
+
+	// comparedErrors are recognized by their texts when they come from another node.
+	comparedErrors = regexp.MustCompile(`^(game\.errCodeTaken|admin\.Err(NotFound|Invalid|Conflict|Unavailable))$`)
 
 	// storedName tells the names of events, timers and tables from those that only appear in error messages.
 	storedName = regexp.MustCompile(`^"[a-z0-9_.-]+"$`)
@@ -70,8 +73,15 @@ type describer struct {
 func describe(t *testing.T, dir string) (formats, otherConstants schema) {
 	t.Helper()
 	d := describer{formats: schema{}, enumerations: map[string]bool{}}
-	packages := slices.DeleteFunc(loadServer(t, dir), func(p *sourcePackage) bool { return unsharedDirs.MatchString(p.dir) })
+	packages := loadServer(t, dir)
 	for _, p := range packages {
+		if commandDirs.MatchString(p.dir) {
+			d.addOutputs(p)
+		}
+		if unsharedDirs.MatchString(p.dir) {
+			continue
+		}
+
 		for _, file := range p.files {
 			for node := range ast.Preorder(file) {
 				switch node := node.(type) {
@@ -79,6 +89,8 @@ func describe(t *testing.T, dir string) (formats, otherConstants schema) {
 					d.addMessage(p, node)
 				case *ast.TypeSpec:
 					d.addTaggedStruct(p, p.Defs[node.Name].Type())
+				case *ast.ValueSpec:
+					d.addComparedError(p, node)
 				case *ast.CallExpr:
 					d.addCall(p, node)
 				}
@@ -106,6 +118,10 @@ func (d *describer) addConstants(p *sourcePackage, others schema) {
 			}
 
 			kind := nameOf(c.Type())
+			if unsharedDirs.MatchString(p.dir) && !d.enumerations[kind] {
+				continue
+			}
+
 			isShared := d.enumerations[kind] || sharedConstants.MatchString(fmt.Sprintf("%s/%s %s %s", p.Name(), fileName, name, kind))
 			target := others
 			if isShared && !unsharedConstants.MatchString(p.Name()+"."+name) {
@@ -113,6 +129,14 @@ func (d *describer) addConstants(p *sourcePackage, others schema) {
 			}
 			target.add(formatID{role: "const", goName: p.Name() + "." + name}, "= "+c.Val().ExactString())
 		}
+	}
+}
+
+// addComparedError adds the text of an error, which is the last argument of the call that creates it.
+func (d *describer) addComparedError(p *sourcePackage, spec *ast.ValueSpec) {
+	if name := p.Name() + "." + spec.Names[0].Name; comparedErrors.MatchString(name) {
+		args := spec.Values[0].(*ast.CallExpr).Args
+		d.formats.add(formatID{role: "error", goName: name}, "= "+p.Types[args[len(args)-1]].Value.ExactString())
 	}
 }
 

@@ -12,10 +12,12 @@ import (
 	"go/types"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,6 +60,12 @@ func readFiles(t *testing.T, dir, pattern string) map[string]string {
 		t.Fatalf("no file in %s matches %s", dir, pattern)
 	}
 	return files
+}
+
+// joinFiles returns the text of all files that readFiles finds.
+func joinFiles(t *testing.T, dir, pattern string) string {
+	t.Helper()
+	return strings.Join(slices.Collect(maps.Values(readFiles(t, dir, pattern))), "\n")
 }
 
 // sourcePackage is a type-checked package, without its tests.

@@ -23,7 +23,8 @@ func main() {
 	}
 
 	folder := os.Args[1]
-	api, err := newOpenAPI(filepath.Join(folder, "../.."))
+	root := filepath.Join(folder, "../..")
+	api, err := newOpenAPI(root)
 	if err == nil {
 		err = api.writeYAML(filepath.Join(folder, "openapi.yaml"))
 	}
@@ -34,7 +35,7 @@ func main() {
 	writers := map[string]func(*page) error{
 		"commands.md":  writeCommands,
 		"flags.md":     writeFlags,
-		"metrics.md":   writeMetrics,
+		"metrics.md":   func(p *page) error { return writeMetrics(p, root) },
 		"codes.md":     writeCodes,
 		"admin-api.md": api.writePage,
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -26,8 +27,32 @@ var labelValue = regexp.MustCompile(`="[^"]*"`)
 
 type metric struct{ name, kind, labels, help string }
 
-func writeMetrics(p *page) error {
+// metricUsers are the alerts, dashboards and guides. A metric that one of them names is stable.
+var metricUsers = []string{"deploy/prometheus/alerts.yml", "deploy/grafana/dashboards/*.json", "docs/guides/*.md"}
+
+func readMetricUsers(root string) (all []byte, _ error) {
+	for _, pattern := range metricUsers {
+		files, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid
+		if len(files) == 0 {
+			return nil, fmt.Errorf("no file matches %s", pattern)
+		}
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, text...)
+		}
+	}
+	return all, nil
+}
+
+func writeMetrics(p *page, root string) error {
 	metrics, err := listNodeMetrics()
+	if err != nil {
+		return err
+	}
+	users, err := readMetricUsers(root)
 	if err != nil {
 		return err
 	}
@@ -35,13 +60,17 @@ func writeMetrics(p *page) error {
 	p.addBlock("# Metrics")
 	p.addBlock("Each node serves these at `/metrics` of its admin port, beside Go's usual `go_` and `process_` metrics.\n" +
 		"A metric with labels may be missing until it has a value. No label is the name of a player or a room.\n" +
-		"Those under *backup* come from `gamed backup --every`, and those under *bridge* from `gamed room bridge`.")
+		"Those under *backup* come from `gamed backup --every`, and those under *bridge* from `gamed room bridge`.\n" +
+		"Those marked *diagnostic* may change in any release. The others are [stable](compatibility.md).")
 	section := ""
 	for _, m := range metrics {
 		if subsystem := strings.Split(m.name, "_")[1]; subsystem != section {
 			section = subsystem
 			p.addBlock("## " + section)
 			p.beginTable("metric", "type", "labels", "meaning")
+		}
+		if !regexp.MustCompile(m.name + `(_bucket|_sum|_count)?\b`).Match(users) {
+			m.kind += ", diagnostic"
 		}
 		p.addRow(quoteCode(m.name), m.kind, m.labels, m.help)
 	}
