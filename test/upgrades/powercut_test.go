@@ -74,9 +74,9 @@ func moveAfterPowerCut(t *testing.T, first, second release) {
 
 // roomListener is the only listener of a chat room. It also gets echoes, which are pushes of its own stream.
 type roomListener struct {
-	name, topic             string
-	client                  *client.Client
-	isOffline               atomic.Bool
+	name, topic           string
+	client                *client.Client
+	isOffline             atomic.Bool
 	lines, states, echoes atomic.Int64
 }
 

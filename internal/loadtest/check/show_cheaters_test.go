@@ -37,7 +37,7 @@ func TestCheating_Limits(t *testing.T) {
 		"excused without one":      {length: 12 * s, uncounted: 1, want: []Kind{ExcusedWithoutFault}},
 
 		"wins in the grace period": {length: 13 * s, cheater: CheaterRecord{Answers: answer(0, 12*s), Role: roleWinner}},
-		"after the closing time":        {length: 15 * s, cheater: CheaterRecord{Answers: answer(0, 14*s)}, want: []Kind{CheaterGained}},
+		"after the closing time":   {length: 15 * s, cheater: CheaterRecord{Answers: answer(0, 14*s)}, want: []Kind{CheaterGained}},
 		"after the result":         {length: 11 * s, cheater: CheaterRecord{Answers: answer(0, 12*s)}, want: []Kind{CheaterGained}},
 		"gains the allowance":      {length: 13 * s, stoppage: s, cheater: CheaterRecord{Answers: answer(0, 5*s), Points: 815}},
 		"gains more":               {length: 12 * s, cheater: CheaterRecord{Answers: answer(0, 5*s), Points: 770}, want: []Kind{CheaterGained}},
