@@ -47,7 +47,7 @@ const (
 	FlagClose      Flags = 1 << 5  // Out: close the connection after the payload, which is GOAWAY or empty
 	FlagOwnPushes  Flags = 1 << 6  // Out: the payload has pushes of the player's own stream
 	FlagRefused    Flags = 1 << 7  // Out: the frames reject calls that did not reach the player's entity
-	FlagState      Flags = 1 << 8  // Out: the payload is the push with the state of Topic
+	FlagState      Flags = 1 << 8  // Out: the payload is the push with the state of Topic. Reply: it answers a request for that
 	FlagClient     Flags = 1 << 9  // Call, Cast, Reply: the call comes from the player's client, not from a game part
 	FlagManyTopics Flags = 1 << 10 // Call, Cast: the session is in many rooms, and must not fill the histories of all of them
 	FlagJoined     Flags = 1 << 11 // Reply: the player is a member

@@ -3,6 +3,7 @@ package player
 import (
 	"testing"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -95,6 +96,24 @@ func TestJump_OpenSocketMustResume(t *testing.T) {
 		owner.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session, Payload: hello})
 		if h := owner.conn(2); len(h.pushes) != 1 || string(h.pushes[0].Event) != wire.EventOffsetReset || h.pushes[0].Offset < 1<<32 {
 			t.Errorf("after the resume, pushes = %+v; want only %s, far ahead", h.pushes, wire.EventOffsetReset)
+		}
+	})
+}
+
+// The player moves between WELCOME and the room's reply to its request for the state.
+func TestNewOwner_RepeatsStateRequest(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.joinRoom(1, 1, session, "rooms:a")
+		r.resume(2, session, map[string]bool{"rooms:a": true})
+		request := r.routedOfKind(envelope.Call)[0]
+
+		next := r.startedAt(0, r.Copy())
+		next.Drain()
+		next.Post(envelope.Envelope{Kind: envelope.Reply, Ref: request.Ref, Flags: envelope.FlagJoined | envelope.FlagState,
+			Session: session, Node: far, Conn: 2, FromTopic: "rooms:a", Event: "ok"})
+		if calls := next.routedOfKind(envelope.Call); len(calls) != 1 || !membership.IsStateRequest(&calls[0].Envelope) {
+			t.Errorf("calls of the new owner = %+v, want one request for the state", calls)
 		}
 	})
 }

@@ -123,7 +123,10 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		p.notifyPartOfLeave(w, e.FromTopic)
 	}
 
-	if e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session {
+	switch {
+	case p.isReplyToLostStateRequest(e):
+		p.repairTopic(w, e.FromTopic, e.Conn)
+	case e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session:
 		p.releaseHeldPushesAfterReply(e.FromTopic, a.Payload)
 	}
 

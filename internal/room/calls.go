@@ -279,6 +279,9 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Reply, flags envelope
 
 	reply := call.Reply(a)
 	reply.Flags |= flags
+	if membership.IsStateRequest(call) {
+		reply.Flags |= envelope.FlagState
+	}
 	m := r.completeAndSendReply(&reply)
 	if m != nil && m.conn == 0 && call.Conn != 0 { // a client that sends calls has a socket, so the room's information is stale
 		r.rollCall.handleSocketOn(call.Node, m)

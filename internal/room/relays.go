@@ -38,7 +38,7 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 	if replayFrames == nil {
 		m.joinOffset = r.stream.Offset()
 		m.attachOffset = r.stream.Offset()
-		m.hasMissed = false
+		m.hasMissed = m.wasReadmitted()
 	}
 
 	if m.hasMissed {
