@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -307,13 +308,16 @@ func (p *member) checkOffset(push wire.Push) {
 
 // audit checks the invariant on effects: each one arrives, or its sender, its receiver or gamed check is told.
 func (m *match) audit() {
-	began := m.w.now()
+	began, fewest := m.w.now(), math.MaxInt
 	for pause := 250 * time.Millisecond; ; pause = min(2*pause, 8*time.Second) {
 		m.endSession(m.visitor.name)
 		m.sleep(pause)
 		missing := m.missingEffects()
 		if len(missing) == 0 || m.isStopped {
 			return
+		}
+		if len(missing) < fewest { // with small bounds, a dozen scans of a room with branches take minutes
+			began, fewest = m.w.now(), len(missing)
 		}
 		if m.hasTimedOut(began) {
 			for _, what := range missing {
