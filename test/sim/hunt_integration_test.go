@@ -35,8 +35,8 @@ func TestSimAimed(t *testing.T) {
 	})
 }
 
-// TestSimAimed_Streams lets the store fall behind what clients have seen, while they lose sockets. With more nodes than holders, a room or a
-// player also starts from the store alone, and its clients' sockets stay open.
+// TestSimAimed_Streams lets the store fall behind what clients have seen, while they lose sockets. With more nodes than holders, a room or
+// a player also starts from the store alone, and its clients' sockets stay open.
 func TestSimAimed_Streams(t *testing.T) {
 	aimedSeeds(t, func(w *world) {
 		r := w.rnd

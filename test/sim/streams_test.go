@@ -14,7 +14,8 @@ import (
 // The invariant on streams: no client continues one history with the pushes of another. No fork excuses that. Offsets cannot show it, so
 // each push of the lobby carries a checksum of all pushes before it.
 
-// chainedRoom adds "prev" and "chain", the checksums before and after, to each push of a room's stream. It adds "chain" to the room's state.
+// chainedRoom adds "prev" and "chain", the checksums before and after, to each push of a room's stream. It adds "chain" to the room's
+// state.
 type chainedRoom struct{ part.Room }
 
 const chainTable = "chain"

@@ -135,8 +135,8 @@ func (j *showJudge) checkAndMergeStreams() {
 	}
 }
 
-// offsetsLostByBranch returns how far each branch's offsets are behind the highest. Each branch numbers its own pushes, and after a power cut
-// in an earlier show, each has jumped by a different distance.
+// offsetsLostByBranch returns how far each branch's offsets are behind the highest. Each branch numbers its own pushes, and after a power
+// cut in an earlier show, each has jumped by a different distance.
 func (j *showJudge) offsetsLostByBranch() map[string]uint64 {
 	if !j.FollowsPowerCut {
 		return nil
