@@ -17,7 +17,9 @@ import (
 const (
 	// playGrace is how long an expired token may still call a topic after its play has ended, so that a page can fetch the result.
 	playGrace = 5 * time.Minute
-	maxPlays  = 32
+	// maxPlays bounds a session's lastPlays, which are never removed while its socket lasts. It holds all topics that a player can be in play
+	// in at one time: its rooms, and as many topics without an id. Beyond it, a new play replaces the one that ended first.
+	maxPlays = 2 * maxTopics
 )
 
 // lastPlays lists the topics that a socket may call with an expired token.
@@ -88,8 +90,26 @@ func updatePlays(p *Entity, w *shard.Worker) {
 
 func (p *Entity) addPlay(now time.Time, topic string) {
 	plays := p.session.lastPlays
-	if len(plays.list) < maxPlays && plays.indexOf(topic) < 0 && p.isInPlay(now, topic) {
-		plays.list = append(plays.list, play{topic: topic})
+	if plays.indexOf(topic) < 0 && p.isInPlay(now, topic) {
+		plays.add(topic)
+	}
+}
+
+// add adds a play in progress. If the list is full of such plays, a call to this topic makes the client log in again.
+func (l *lastPlays) add(topic string) {
+	if len(l.list) < maxPlays {
+		l.list = append(l.list, play{topic: topic})
+		return
+	}
+
+	var oldest *play
+	for i := range l.list {
+		if p := &l.list[i]; p.endedAt != 0 && (oldest == nil || p.endedAt < oldest.endedAt) {
+			oldest = p
+		}
+	}
+	if oldest != nil {
+		*oldest = play{topic: topic}
 	}
 }
 

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -192,4 +193,33 @@ func TestExpiredToken_HasFiveMinutesAfterPlayThatEndsInFailover(t *testing.T) {
 		next.endPlay()
 		next.wantExpiredCall(2, "solo:", "get", true)
 	})
+}
+
+func TestExpiredToken_FinishesPlaysInAllRooms(t *testing.T) {
+	run(t, func(_ *testing.T, r *rig) {
+		session := r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		for i := range uint64(maxTopics) {
+			r.joinRoom(1, 2*i+1, session, fmt.Sprint("probe:", i))
+			r.call(1, 2*i+2, fmt.Sprint("probe:", i), "play", nil)
+		}
+		r.call(1, 1000, "solo:", "play", nil)
+		time.Sleep(tokenTTL)
+
+		r.wantExpiredCall(1001, fmt.Sprint("probe:", maxTopics-1), "get", true)
+		r.wantExpiredCall(1002, "solo:", "get", true)
+	})
+}
+
+func TestLastPlays_FullListDropsPlayThatEndedFirst(t *testing.T) {
+	var plays lastPlays
+	for i := range maxPlays {
+		plays.add(fmt.Sprint("probe:", i))
+	}
+	plays.list[3].endedAt = 20
+	plays.list[7].endedAt = 10
+
+	plays.add("probe:new")
+	if len(plays.list) != maxPlays || plays.indexOf("probe:new") != 7 {
+		t.Errorf("the list has %d plays, and the new one at %d; want %d and 7", len(plays.list), plays.indexOf("probe:new"), maxPlays)
+	}
 }
