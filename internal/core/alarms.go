@@ -8,6 +8,7 @@ import (
 	"gamed/internal/base/budget"
 	"gamed/internal/base/knob"
 	"gamed/internal/base/wait"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 )
 
@@ -65,11 +66,16 @@ func (k *waker) wakeBatch() (pause time.Duration) {
 	return wakeUpPause
 }
 
-func (k *waker) activate(key string, isLoaded bool) {
-	if !isLoaded {
+func (k *waker) activate(key string, result replica.WakeUp) {
+	if result == replica.NotLoaded {
 		k.open.Add(-1)
 		return
 	}
+
 	k.core.wakeUps.Inc()
+	if result == replica.SessionExpired {
+		k.core.expireStoredSession(key, func() { k.open.Add(-1) })
+		return
+	}
 	k.core.Workers.Activate([]string{key}, func() { k.open.Add(-1) })
 }

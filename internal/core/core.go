@@ -205,10 +205,12 @@ func New(opt Options) *Core {
 
 	if opt.Store != nil {
 		o.Load = c.Partitions.Load
+		o.IsPrivileged = entity.IsPrivileged
 		c.StoreWriter = replica.NewStoreWriter(c.Partitions, replica.StoreWriterOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
 			IsNeeded: c.isNeededInMemory,
 			AlarmOf:  entity.AlarmOf,
-			Build:    func(key string) { c.Workers.Activate([]string{key}, func() {}) }})
+			Postpone: (&postponer{core: c}).postpone,
+			Build:    c.buildStoredEntity})
 	}
 
 	c.Workers = shard.NewWorkers(o)

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/base/budget"
 	"gamed/internal/base/wait"
 	"gamed/internal/envelope"
+	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 )
@@ -25,7 +26,7 @@ const (
 	maxShortPause = time.Second // while memory is short, fresh numbers matter more than the sweepShare limit
 	sweepShare    = 20
 	// While memory is ample, a sweep only measures and evicts nothing. It runs when the usage has grown by one censusStep-th of the limit.
-	censusStep = 8
+	censusStep = 16
 	// The first sweep evicts what has been idle for firstIdleLimit. Each further one halves that, so the oldest entities go first.
 	firstIdleLimit = 2 * time.Minute
 	lastIdleLimit  = time.Second
@@ -81,7 +82,7 @@ func (c *Core) keepMemoryBudget(ctx context.Context) {
 		if level == budget.Ample {
 			keeper.idleLimit = firstIdleLimit
 		}
-		if keeper.isSweepDue(now, level, usage) {
+		if keeper.isSweepDue(now, level, usage, memory.IsLimiting()) {
 			keeper.lowestUsed = usage.Used
 			c.startMemorySweep(&keeper, level)
 		}
@@ -140,6 +141,9 @@ func trimAndCountEntities(w *shard.Worker, level budget.Level) *budget.Census {
 		if r, isRoom := e.(*room.Entity); isRoom && level >= budget.Short && r.HasHistoryToTrim(w.Now()) {
 			w.WithEntity(key, func(shard.Entity) { r.TrimHistory(w) })
 		}
+		if p, isPlayer := e.(*player.Entity); isPlayer && p.HasHistoryToTrim(w.Now()) {
+			w.WithEntity(key, func(shard.Entity) { p.TrimHistory(w) })
+		}
 		e.(memoryHolder).CountMemory(w, census)
 		return true
 	})
@@ -167,9 +171,9 @@ func (c *Core) finishMemorySweep(keeper *memoryKeeper) {
 
 // isSweepDue reports whether to start a sweep. Sweeps also run while memory is still ample but usage grows: no consumer can be rejected
 // before a sweep has measured it, and a flooded worker needs seconds for a sweep. If the first sweep began only when memory is tight, the
-// flood could take the remaining memory meanwhile.
-func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level, usage budget.Usage) bool {
-	if level == budget.Ample {
+// flood could take the remaining memory meanwhile. They also run while an address is limited, because only a census can end that.
+func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level, usage budget.Usage, isLimiting bool) bool {
+	if level == budget.Ample && !isLimiting {
 		hasGrown := usage.Limit > 0 && usage.Used >= k.lowestUsed+usage.Limit/censusStep
 		return k.sweep == nil && hasGrown
 	}

@@ -40,15 +40,16 @@ type memoryReport struct {
 	Total     int64             `msgpack:"total"`
 	Addresses []budget.Consumer `msgpack:"addresses"`
 	InRooms   []budget.Consumer `msgpack:"in_rooms"`
+	Sites     []budget.Consumer `msgpack:"sites,omitempty"`
 }
 
 // Kind implements envelope.Message.
 func (*memoryReport) Kind() envelope.Kind { return envelope.Census }
 
 func newMemoryReport(r budget.Report) *memoryReport {
-	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: r.Addresses, InRooms: r.InRooms}
+	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: r.Addresses, InRooms: r.InRooms, Sites: r.Sites}
 }
 
 func (m *memoryReport) toReport() budget.Report {
-	return budget.Report{Players: m.Players, Total: m.Total, Addresses: m.Addresses, InRooms: m.InRooms}
+	return budget.Report{Players: m.Players, Total: m.Total, Addresses: m.Addresses, InRooms: m.InRooms, Sites: m.Sites}
 }

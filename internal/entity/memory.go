@@ -71,9 +71,12 @@ func IsPrivileged(role string) bool {
 
 // Estimates of memory, in bytes.
 const (
-	partBytes     = 256
+	partBytes     = 512
 	copiesOfState = 2 // the game's values, and their snapshot
 )
+
+// LiveBytes estimates how much memory the part holds besides its snapshot.
+func (p *Part) LiveBytes() int { return p.HeldBytes() - len(p.Snapshot) }
 
 // HeldBytes estimates how much memory the part holds.
 func (p *Part) HeldBytes() int { return partBytes + copiesOfState*len(p.Snapshot) }

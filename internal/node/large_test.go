@@ -136,7 +136,7 @@ func TestRoom_HundredThousandMembers(t *testing.T) {
 func BenchmarkSaveAMillionMembers(b *testing.B) {
 	n, key := startCluster(b, 1, func(c *config.Config) { c.Store, c.DataDir = "files", b.TempDir() })[0], chatKey("large")
 	loaded := make(chan error, 1)
-	n.core.Partitions.Load(shard.PartitionOf(key), key, func(err error) { loaded <- err })
+	n.core.Partitions.Load(shard.PartitionOf(key), key, shard.LoadNormally, func(err error) { loaded <- err })
 	visit := func() error {
 		return n.core.Workers.WithEntitySync(key, time.Minute, func(*shard.Worker, shard.Entity) {})
 	}

@@ -35,8 +35,9 @@ type admission struct {
 // admit runs all checks that precede a handler, and stops at the first that fails. Their order matters:
 //
 //  1. Load is shed first, because that must be cheap.
-//  2. Access and memory are checked before resolveTarget creates a part, so that these rejections leave nothing behind.
-//  3. The remaining checks depend on the target.
+//  2. The gate precedes all checks whose rejections are cached.
+//  3. Access and memory are checked before resolveTarget creates a part, so that these rejections leave nothing behind.
+//  4. The remaining checks depend on the target.
 //
 // Retries of executed calls do not get here: they get their first reply. host.Veto checks what only a handler's outcome can show.
 func (a *admission) admit() bool {
@@ -44,6 +45,7 @@ func (a *admission) admit() bool {
 	switch { // the conditions are here, so that an ordinary call does not pay for entering each check
 	case a.call.origin == fromSocket && a.call.Ref != 0 && !a.checkBackpressure():
 	case a.call.origin == fromSocket && !a.checkOverload():
+	case a.call.origin == fromSocket && (p.footprint != nil || p.deps.Memory.IsLimiting()) && !a.checkCeiling():
 	case p.session.identity.Topics != "" && !a.checkTokenScope():
 	case p.session.role == part.GuestRole && !a.checkGuestAccess():
 	case p.footprint != nil && !a.checkVetoPause():
@@ -121,6 +123,28 @@ func (p *Entity) markIfUrgent(w *shard.Worker, c *clientCall, topic string) {
 	if isEntitled && p.session.urgentBucket.Take(w.Now().UnixNano(), shard.HandRate) {
 		c.priority = envelope.FlagUrgent
 	}
+}
+
+// checkCeiling is the gate: it rejects the calls and casts of a player who is above its ceiling, whatever they would do. The player can
+// still leave its rooms, and play by hand in those where it is in play.
+func (a *admission) checkCeiling() bool {
+	p := a.player
+	if !p.staysAboveCeiling(a.worker.Now(), 0) {
+		return true
+	}
+
+	topic := string(a.call.Topic)
+	if event := string(a.call.Event); event != joinEvent && p.session.isMemberOf(topic) {
+		if event == leaveEvent {
+			return true
+		}
+		p.markIfUrgent(a.worker, a.call, topic)
+		if a.call.priority.Has(envelope.FlagUrgent) {
+			return true
+		}
+	}
+	p.deps.Memory.CountRefusal()
+	return a.reject(entity.HoldsTooMuch)
 }
 
 // checkTokenScope rejects a call that is outside the token's topics.
@@ -298,7 +322,7 @@ func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejectio
 		return wire.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: delay.Milliseconds()}, false
 	}
 
-	isOverBudget := p.session == nil && !entity.IsPrivileged(hello.Role) && p.deps.Memory.RefusesAddress(hello.Identity().Network)
+	isOverBudget := p.session == nil && !entity.IsPrivileged(hello.Role) && p.deps.Memory.Limits(hello.Identity().Network)
 	isNewResume := p.session != nil && hello.Session != "" && !p.isFromSessionConn(hello)
 	isHoarding := isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships()
 	if isHoarding || isOverBudget && !p.admitReturn(w.Now(), hello) {

@@ -43,6 +43,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, c *clientCall, topic, event stri
 	s := p.session
 	ref := c.Ref
 	s.history.add(ref, topic, event)
+	p.chargeSentBytes(topic, event, len(payload))
 	if ref == 0 {
 		e := p.newRoomEnvelope(w, c, envelope.Cast, topic, event, payload)
 		if p.WouldOvertake(e.Key) {

@@ -11,16 +11,11 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file estimates a player's memory usage, and restricts a player who is over the memory budget. Such a player can still read, leave,
-// and answer in a show.
+// This file has the vetoes for a player who is over the memory budget. Such a player can still read, leave, and answer in a show. The
+// vetoes are all that restricts an ordinary address. The players of a large one also have a ceiling, see ceiling.go.
 
-// Estimates of memory, in bytes.
-const (
-	playerBytes     = 3 << 10 // with session and socket
-	membershipBytes = 1 << 10 // in the player, the room and the relay
-	touchBytes      = 2 << 10 // an entity that a message of the player brings into memory
-	smallPartBytes  = 4 << 10 // a member's part may always grow to this size
-)
+// smallPartBytes is the size to which a member's part may always grow.
+const smallPartBytes = 4 << 10
 
 // manyTopics is the number of room memberships that use up a player's budget.Allowance.
 const manyTopics = budget.Allowance / membershipBytes
@@ -36,6 +31,7 @@ type footprint struct {
 	vetoedUntil  time.Time // calls are rejected until then, because one has exceeded the memory budget
 	vetoedTopic  string
 	lastAddress  netip.Addr // of the last session
+	ceiling      ceiling
 }
 
 func (p *Entity) ensureFootprint() *footprint {
@@ -66,9 +62,9 @@ func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 }
 
 // rememberAddress saves the client's IP address before the session ends. Without a store, the player's state stays in memory, and must
-// still be charged to that address.
+// still be charged to that address. So must the rooms that the player has just left.
 func (p *Entity) rememberAddress() {
-	if p.deps.Memory.IsCounting() && p.hasCommittedGameState() {
+	if p.deps.Memory.IsCounting() && (p.hasCommittedGameState() || len(p.recentlyLeft) > fewTopics) {
 		p.ensureFootprint().lastAddress = p.session.identity.Network
 	}
 }
@@ -82,35 +78,24 @@ func (p *Entity) bytesInOtherEntities(now time.Time) int {
 	return bytes
 }
 
-// heldBytes returns approximately how much memory the cluster's owners hold for the player.
-func (p *Entity) heldBytes(now time.Time) int {
-	bytes := playerBytes + p.bytesInOtherEntities(now) + p.ownStream.Bytes() + p.DeliveryBytes()
-	for _, pt := range p.parts {
-		bytes += pt.HeldBytes()
-	}
-	if p.session != nil {
-		bytes += len(p.session.replies.ring)
-	}
-	return bytes
-}
-
 // CountMemory adds the player's memory usage to the node's census, under the IP address of its client.
 func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
-	var address netip.Addr
-	switch {
+	p.ageSentBytes()
+	switch bytes := p.heldBytes(w.Now()); {
 	case p.session != nil:
-		address = p.session.identity.Network
+		census.AddSession(p.session.identity.Network, bytes)
 	case p.footprint != nil:
-		address = p.footprint.lastAddress
+		census.AddPlayer(p.footprint.lastAddress, bytes)
+	default:
+		census.AddPlayer(netip.Addr{}, bytes)
 	}
-	census.AddPlayer(address, p.heldBytes(w.Now()))
 }
 
 // CanEvictEarly implements shard.EarlyEvicter. A player who has contributed to a tally but has no game state must stay in memory: it would
-// not be stored, so its contributions would be lost.
+// not be stored, so its contributions would be lost. A player who has just left many rooms stays too, because they are charged to it.
 func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 	keepsItsContributions := p.contributions.Len() == 0 || p.hasCommittedGameState()
-	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)
+	return len(p.pendingHellos) == 0 && keepsItsContributions && !p.hasJustLeft(w.Now(), fewTopics+1) && p.CanEvict(w)
 }
 
 // isRefusedByBudget reports whether the memory budget denies the client more memory.
@@ -125,7 +110,7 @@ func (p *Entity) isRefusedByBudget(now time.Time, origin callOrigin) bool {
 // room, as in a running show: the player is in memory anyway, and would be eliminated for missing a question. pt may be nil.
 func (p *Entity) mayReturnTo(now time.Time, pt *entity.Part) bool {
 	isFollowing := pt != nil && standings.Follows(follower{p}, pt) && !pt.IsSettled
-	return isFollowing && p.heldBytes(now) < budget.Allowance
+	return isFollowing && p.heldBytes(now)-p.historyBytes() < budget.Allowance
 }
 
 // hoardsMemberships reports whether the player is in many rooms, and its address is among the largest consumers under memory pressure. A
@@ -192,7 +177,7 @@ func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Reply {
 	messages, payloadBytes := countMessagesToOthers(out)
 	isSmall := len(pt.Snapshot)+growth <= smallPartBytes && p.session.isMemberOf(pt.Topic)
 	takesMemory := messages > 0 || growth > 0 && !isSmall
-	if takesMemory && p.isRefusedByBudget(now, origin) {
+	if takesMemory && (p.isRefusedByBudget(now, origin) || p.wouldJumpCeiling(now, growth+payloadBytes)) {
 		p.deps.Memory.CountRefusal()
 		return &entity.HoldsTooMuch
 	}

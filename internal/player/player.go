@@ -61,10 +61,11 @@ type Local struct {
 	framePart     *entity.Part // Context is still set up for this part, so the next call of the same socket read can reuse it
 
 	// Scratch space, which saves allocations.
-	call        clientCall
-	msg         part.Message
-	differ      delta.Differ
-	prefetchSum byte // keeps the compiler from removing the reads of replyCache.prefetchRingIntoCPUCache
+	call         clientCall
+	msg          part.Message
+	differ       delta.Differ
+	meterScratch []byte
+	prefetchSum  byte // keeps the compiler from removing the reads of replyCache.prefetchRingIntoCPUCache
 }
 
 // output is what the current message has produced for the client.
@@ -95,6 +96,7 @@ func NewLocal(set *tally.Set) *Local {
 func (l *Local) Shrink() {
 	l.Local.Shrink()
 	l.out = output{}
+	l.meterScratch = nil
 	l.Subscribers.Shrink()
 }
 
@@ -129,6 +131,7 @@ type Entity struct {
 	hasLoggedIn   bool                // rooms may know the player's name, for example on a board; never set for a guest
 	roomChecks    *roomchecks.Checker // nil if no part ends with its room
 	footprint     *footprint
+	sections      sectionMeter
 	account       *accounts.Account // nil: the player is neither linked, erased nor banned
 	contributions tallies.Contributions
 }
@@ -198,7 +201,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 
 	// Evict an entity that exists only because of this message: clients choose the names that games ask about, and a login may have been
 	// rejected.
-	if (isFromEntity || isFromNode) && p.isPristine() {
+	if (isFromEntity || isFromNode) && p.isPristine() && !p.hasJustLeft(w.Now(), 1) {
 		w.Evict()
 	}
 }
@@ -242,6 +245,7 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 	}
 
 	p.Finish(w)
+	p.sections.commit(&p.local.Change)
 	if p.session != nil && p.session.conn != 0 {
 		p.sendOutputToGateway(w)
 	}

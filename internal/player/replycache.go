@@ -130,6 +130,18 @@ func (rc *replyCache) evictOldest() {
 	rc.count--
 }
 
+// keepNewest evicts all but the newest n records, and frees their memory.
+func (rc *replyCache) keepNewest(n uint32) {
+	for rc.count > n {
+		rc.evictOldest()
+	}
+
+	rc.isFull = false
+	if used := rc.usedBytes(); 2*used < uint32(len(rc.ring)) {
+		rc.resizeRing(used + used/2)
+	}
+}
+
 // growAndWrite appends a record, and resizes the ring if needed.
 func (rc *replyCache) growAndWrite(reply cachedReply) (offset uint32) {
 	need := uint32(recordHeaderSize + len(reply.frame))

@@ -120,6 +120,22 @@ func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 
 // putAllSections adds the player's whole state to a change, for a copy that has nothing of it.
 func (p *Entity) putAllSections(c *state.Change) {
+	p.putSectionsExceptHistory(c)
+	p.putHistorySections(c)
+}
+
+// putHistorySections adds the cached replies and the own stream to a change.
+func (p *Entity) putHistorySections(c *state.Change) {
+	if p.session != nil {
+		c.Grow(int(p.session.replies.usedBytes()))
+		for _, a := range p.session.replies.all() {
+			p.putReplySection(c, a)
+		}
+	}
+	p.ownStream.Record(c)
+}
+
+func (p *Entity) putSectionsExceptHistory(c *state.Change) {
 	p.putDirtySections(c, dirtySession|dirtyOpenCalls)
 	p.Record(c)
 	if p.hasLoggedIn {
@@ -134,10 +150,6 @@ func (p *Entity) putAllSections(c *state.Change) {
 	if p.session != nil {
 		p.session.closedRooms.record(c)
 		p.putRefWatermarksSection(c)
-		c.Grow(int(p.session.replies.usedBytes()))
-		for _, a := range p.session.replies.all() {
-			p.putReplySection(c, a)
-		}
 	}
 
 	for _, pt := range p.parts {
@@ -145,7 +157,6 @@ func (p *Entity) putAllSections(c *state.Change) {
 		recordBinding(c, pt)
 	}
 
-	p.ownStream.Record(c)
 	p.local.Recorder.Record(c, &p.contributions)
 }
 

@@ -17,6 +17,7 @@ var beforeCommit = []step{
 	(*Entity).sendDueViews,
 	(*Entity).sendDerivedPushes,
 	updatePlays,
+	trimHistoryIfDue,
 }
 
 // afterCommit has the steps that run when the message's change and output are in the outbox. They must not add to either.

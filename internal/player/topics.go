@@ -52,6 +52,11 @@ func (p *Entity) rememberLeftTopic(now time.Time, topic string) {
 	p.recentlyLeft = append(p.recentlyLeft, leftTopic{strings.Clone(topic), now.Add(leftTopicTTL)})
 }
 
+// hasJustLeft reports whether the player has left at least n rooms that may still be in memory.
+func (p *Entity) hasJustLeft(now time.Time, n int) bool {
+	return len(p.recentlyLeft) >= n && p.recentlyLeft[len(p.recentlyLeft)-n].expiresAt.After(now)
+}
+
 // addMembership records that the room of topic has admitted the player as a member.
 func (p *Entity) addMembership(w *shard.Worker, topic string) {
 	if p.session.isMemberOf(topic) {
@@ -65,6 +70,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 	}
 
 	p.session.topics = append(p.session.topics, topic)
+	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool { return l.topic == topic })
 	p.session.sample = audit.Sample{}
 	p.dirty |= dirtySession | dirtyState
 	p.local.Subscribers.Add(follower{p}, topic)

@@ -216,9 +216,19 @@ func (q *wakeUpQueue) search(now time.Time, alarms map[string]Alarm, records map
 	slices.SortStableFunc(q.due, func(a, b string) int { return cmp.Compare(alarms[a], alarms[b]) })
 }
 
+// WakeUp is the result of loading an entity for its alarm.
+type WakeUp uint8
+
+// Unless it is NotLoaded, the caller must activate the entity.
+const (
+	NotLoaded WakeUp = iota
+	Loaded
+	SessionExpired // the entity is a player whose session has waited in the store since a start, and whose client has not returned
+)
+
 // LoadDue starts to load up to limit entities of a partition whose alarms are due, and returns their number. now is on the cluster's clock.
-// done is called once for each, under the partition's lock. If isLoaded is true, the caller must activate the entity.
-func (ps *Partitions) LoadDue(partitionID uint16, now time.Time, limit int, done func(key string, isLoaded bool)) (count int) {
+// done is called once for each, under the partition's lock.
+func (ps *Partitions) LoadDue(partitionID uint16, now time.Time, limit int, done func(key string, result WakeUp)) (count int) {
 	if !ps.activity[partitionID].mayHaveDueAlarm(now) || !ps.Owns(partitionID) {
 		return 0
 	}
@@ -236,25 +246,42 @@ func (ps *Partitions) LoadDue(partitionID uint16, now time.Time, limit int, done
 
 	count = min(limit, len(q.due))
 	for _, key := range q.due[:count] {
-		p.loadForWakeUp(key, done)
+		p.loadForWakeUp(key, func(isRead bool) { done(key, p.wakeDue(key, isRead)) })
 	}
 	q.due = q.due[count:]
 	return count
 }
 
-func (p *partition) loadForWakeUp(key string, done func(key string, isLoaded bool)) {
+// loadForWakeUp reads an entity unless it is in memory. isRead is false after an error.
+func (p *partition) loadForWakeUp(key string, done func(isRead bool)) {
 	if p.records[key] != nil || p.owner == nil {
-		done(key, p.reserveForWakeUp(key))
+		done(true)
 		return
 	}
-	p.loadFromStore(key, func(err error) { done(key, err == nil && p.reserveForWakeUp(key)) })
+	p.loadFromStore(key, func(err error) { done(err == nil) })
 }
 
-// LoadEvicted is LoadDue for one entity, whose alarm need not be due.
+// wakeDue reserves an entity whose alarm is due. An expired session is loaded however large it is, because its end frees its rooms.
+func (p *partition) wakeDue(key string, isRead bool) WakeUp {
+	if !isRead || p.owner == nil {
+		return NotLoaded
+	}
+
+	switch r := p.records[key]; {
+	case r != nil && p.isPostponedSession(r):
+		p.reserveRecordForWorker(key)
+		return SessionExpired
+	case p.reserveForWakeUp(key):
+		return Loaded
+	}
+	return NotLoaded
+}
+
+// LoadEvicted is LoadDue for one entity, whose alarm need not be due. If isLoaded is true, the caller must activate the entity.
 func (ps *Partitions) LoadEvicted(key string, done func(key string, isLoaded bool)) {
 	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
-	p.loadForWakeUp(key, done)
+	p.loadForWakeUp(key, func(isRead bool) { done(key, isRead && p.reserveForWakeUp(key)) })
 }
 
 // AbsentFollowers returns the chosen keys of a partition's entities that may have followed a topic when they were last evicted. That
@@ -300,7 +327,7 @@ func (p *partition) reserveForWakeUp(key string) bool {
 		p.setAlarm(key, 0)
 		p.evictRecord(r)
 		return false
-	case r.isEmpty() || r.isDamaged() || p.dropLoadedRecordIfNoMemory(key) != nil:
+	case r.isEmpty() || r.isDamaged() || p.dropLoadedRecordIfNoMemory(key, shard.LoadNormally) != nil:
 		return false
 	case r.base == storedOnly: // a timer is not a message, so the entity is still idle, and the next sweep may evict it
 		r.changedAt = p.parent.now.Load() - int64(maxIdle)

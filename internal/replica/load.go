@@ -57,7 +57,6 @@ func readQueueSize(kind store.Kind) int {
 var (
 	errManyReads = errors.New("too many store reads are queued")
 	errReadLate  = errors.New("the store has not persisted this node's earlier writes yet")
-	errNoMemory  = errors.New("there is no memory for this state now: the node cannot load the player or room from the store")
 	errBadKey    = errors.New("the key is not valid for a store")
 )
 
@@ -114,7 +113,7 @@ func (p *partition) expireBlockedReads(now time.Time) {
 const blockedReadTimeout = 5 * time.Second
 
 // Load implements shard.Options.Load.
-func (ps *Partitions) Load(partitionID uint16, key string, done func(error)) (isBegun bool) {
+func (ps *Partitions) Load(partitionID uint16, key string, priority shard.LoadPriority, done func(error)) (isBegun bool) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 
@@ -125,7 +124,7 @@ func (ps *Partitions) Load(partitionID uint16, key string, done func(error)) (is
 				done(err)
 				return
 			}
-			p.loadForWorker(key, done)
+			p.loadForWorker(key, priority, done)
 		}})
 		return true
 	}
@@ -141,14 +140,14 @@ func (ps *Partitions) Load(partitionID uint16, key string, done func(error)) (is
 		return false
 	}
 
-	p.loadForWorker(key, done)
+	p.loadForWorker(key, priority, done)
 	return true
 }
 
-func (p *partition) loadForWorker(key string, done func(error)) {
+func (p *partition) loadForWorker(key string, priority shard.LoadPriority, done func(error)) {
 	p.loadFromStore(key, func(err error) {
 		if err == nil {
-			err = p.dropLoadedRecordIfNoMemory(key)
+			err = p.dropLoadedRecordIfNoMemory(key, priority)
 		}
 		p.reserveRecordForWorker(key)
 		done(err)
@@ -157,17 +156,39 @@ func (p *partition) loadForWorker(key string, done func(error)) {
 
 // dropLoadedRecordIfNoMemory rejects a large state that has just been read, if memory is short. The store can hold much more than the
 // memory, and clients decide when all of it is needed at once.
-func (p *partition) dropLoadedRecordIfNoMemory(key string) error {
+func (p *partition) dropLoadedRecordIfNoMemory(key string, priority shard.LoadPriority) error {
 	r := p.records[key]
 	if r == nil || r.base != storedOnly || r.phase != inactive {
 		return nil
 	}
-	if size := r.sections.Size(); size <= budget.Allowance || p.parent.opt.Memory.TryGrow(size) {
+	if p.hasMemoryFor(r, priority) {
 		return nil
 	}
 
 	p.removeRecord(r)
-	return errNoMemory
+	return shard.ErrNoMemory
+}
+
+func (p *partition) hasMemoryFor(r *Record, priority shard.LoadPriority) bool {
+	memory := p.parent.opt.Memory
+	switch {
+	case priority == shard.LoadForQuery && p.isPostponedSession(r): // its rooms would load it, and they learn of its end anyway
+		return false
+	case priority == shard.LoadForRole && memory.Level() < budget.Shedding:
+		return true
+	}
+
+	size := r.sections.Size()
+	return size <= budget.Allowance || memory.TryGrow(size)
+}
+
+// isPostponedSession reports whether a record that has just been read is a player whose session the scan of the store has not loaded. No
+// player with a session is ever evicted, so its alarm is the time at which that session ends.
+func (p *partition) isPostponedSession(r *Record) bool {
+	alarm := p.alarms.byKey[r.key]
+	isJustRead := r.base == storedOnly && r.phase == inactive
+	hasAlarmOfScan := alarm != 0 && alarm != unknownTimers && !alarm.needsEachOwner()
+	return isJustRead && hasAlarmOfScan && r.sections.Get(state.SessionSection) != nil
 }
 
 // reserveRecordForWorker keeps an entity's Record in memory for the worker that is about to run the entity. It reports whether there is

@@ -57,6 +57,8 @@ type StoreWriterOptions struct {
 	IsNeeded func(key string, s state.Sections) bool
 	// AlarmOf returns the alarm of a stored entity that is not needed yet.
 	AlarmOf func(s state.Sections) Alarm
+	// Postpone returns an alarm for a needed entity that has to wait in the store, to save memory. With 0 it is loaded. It may be nil.
+	Postpone func(key string, s state.Sections) Alarm
 	// Build brings an entity for which IsNeeded is true into memory, from its stored state. It must not block.
 	Build      func(key string)
 	Log        *slog.Logger
@@ -74,6 +76,7 @@ const (
 	largeReadTimeout = time.Minute     // for one entity that has taken longer than readTimeout
 	readers          = 8
 	restoreRate      = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
+	restoreShare     = 8      // a node loads at most this fraction of its memory limit per second
 	reportFor        = 10 * time.Minute
 )
 
@@ -455,10 +458,11 @@ func (sw *StoreWriter) currentWriteDuration() time.Duration {
 // restorePartitions reads the partitions that have started from the store, and builds the entities that are needed. Example: a transfer
 // that a power cut has interrupted must not wait until its sender logs in again.
 func (sw *StoreWriter) restorePartitions(ctx context.Context) {
-	limiter := limit.NewLimiter(limit.PerSecond(restoreRate, 256))
+	pace := newRestorePace(sw.partitions.opt.Memory)
 	began := time.Now()
 	loggedAt := time.Now()
 	entities := 0
+	postponed := 0
 	for partitionID := range sw.partitions.active {
 		owner := sw.partitions.ownerStateIfRestoreDue(partitionID)
 		if owner == nil || sw.currentReadError() != nil { // a full disk can still be read
@@ -481,10 +485,17 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 				}
 				return nil
 			}
+			if alarm := sw.postpone(&r); alarm != 0 {
+				alarms[r.Key] = alarm
+				postponed++
+				return nil
+			}
+
 			entities++
+			bytes := r.Sections.Footprint()
 			sw.partitions.addRestoredRecord(partitionID, owner, &r)
 			sw.opt.Build(r.Key)
-			return limiter.Wait(scan)
+			return pace.wait(scan, bytes)
 		})
 
 		cancel()
@@ -506,6 +517,37 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 	if entities > 0 {
 		sw.opt.Log.Info("entities are restored from the store", "entities", entities, "took", time.Since(began).Round(time.Millisecond))
 	}
+	if postponed > 0 {
+		sw.opt.Log.Info("sessions and rooms stay in the store until they are needed, to save memory", "entities", postponed)
+	}
+}
+
+func (sw *StoreWriter) postpone(r *store.Record) Alarm {
+	if sw.opt.Postpone == nil {
+		return 0
+	}
+	return sw.opt.Postpone(r.Key, r.Sections)
+}
+
+// restorePace limits how fast the scan of the store loads entities. The memory is measured only ten times a second.
+type restorePace struct {
+	entities       *limit.Limiter
+	bytesPerSecond int
+	bytes          int // loaded since the last pause
+}
+
+func newRestorePace(memory *budget.Budget) *restorePace {
+	return &restorePace{entities: limit.NewLimiter(limit.PerSecond(restoreRate, 256)), bytesPerSecond: memory.Share(restoreShare)}
+}
+
+// wait is called after each entity.
+func (p *restorePace) wait(ctx context.Context, bytes int) error {
+	p.bytes += bytes
+	if pause := time.Duration(p.bytes) * time.Second / time.Duration(p.bytesPerSecond); pause >= wait.Tick {
+		p.bytes = 0
+		wait.Sleep(ctx, min(pause, time.Second))
+	}
+	return p.entities.Wait(ctx)
 }
 
 // Problems returns what is wrong with the store, for operators. A nil StoreWriter has none.

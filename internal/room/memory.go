@@ -1,6 +1,8 @@
 package room
 
 import (
+	"maps"
+	"strings"
 	"time"
 
 	"gamed/internal/base/budget"
@@ -8,6 +10,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/store/state"
 )
 
 // A room's memory is charged to the players who have written to it, in proportion to their bytes. So an attacker's rooms are charged to the
@@ -54,8 +57,9 @@ func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
 		return
 	}
 
-	held := roomBytes + r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
-	heldPerByte := min(float64(held)/float64(r.writers.total), 2) // do not charge them for the room's earlier state
+	held := r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
+	held = roomBytes + min(held, 2*r.writers.total) // do not charge them for the room's earlier state
+	heldPerByte := float64(held) / float64(r.writers.total)
 	for player, written := range sched.Range(r.writers.byPlayer) {
 		census.AddRoomShare(player, int(heldPerByte*float64(written)))
 	}
@@ -75,6 +79,17 @@ func (r *Entity) TrimHistory(w *shard.Worker) {
 
 // CanEvictEarly implements shard.EarlyEvicter. A room without state evicts itself as soon as nobody needs its last replies.
 func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasLastingState() && r.CanEvict(w) }
+
+// OnlyAwaitsMembers reports whether a stored room is active only because it has members, and is so small that any message can load it.
+func OnlyAwaitsMembers(s state.Sections) bool {
+	if !s.HasPrefix(state.MemberPrefix) || s.Footprint() > budget.Allowance {
+		return false
+	}
+
+	rest := maps.Clone(s)
+	maps.DeleteFunc(rest, func(name string, _ []byte) bool { return strings.HasPrefix(name, state.MemberPrefix) })
+	return !IsActive(rest)
+}
 
 // StateBytes implements entity.Host.
 func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }

@@ -56,7 +56,7 @@ func (h *hold) poll(w *Worker) {
 	if isCurrent && w.slots[h.key] == nil && w.ownsPartition(h.partition) {
 		w.restoreSavedEntity(h.key, h.partition)
 	}
-	w.handleMessagesAfterLoad(h.key, &h.waiting, nil)
+	w.handleMessagesAfterLoad(h.key, &h.waiting, LoadNormally, nil)
 }
 
 // HasHeldPlayer reports whether Options.IsHeld is postponing the creation of a player of this partition. Activate does not wait for such

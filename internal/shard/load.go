@@ -5,12 +5,36 @@ import (
 	"strings"
 
 	"gamed/internal/base/sched"
+	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 )
 
 // ErrStore rejects messages for an entity whose state is in the store but cannot be read now. The entity is not created empty instead: a
 // player would find an empty account.
 var ErrStore = errors.New("the state of the player or room cannot be read from the store now")
+
+// ErrNoMemory is the error of a load that a higher LoadPriority might have been granted.
+var ErrNoMemory = errors.New("there is no memory for this state now: the node cannot load the player or room from the store")
+
+// LoadPriority says how much memory may be spent to load the entity of a message.
+type LoadPriority uint8
+
+// The priorities, in ascending order.
+const (
+	LoadForQuery LoadPriority = iota // a room asks about an absent member, and will ask again
+	LoadNormally
+	LoadForRole // a client with a role calls, such as the host of a show
+)
+
+func (w *Worker) loadPriorityOf(e *envelope.Envelope) LoadPriority {
+	switch isPrivileged := w.pool.opt.IsPrivileged; {
+	case e.Kind == envelope.AskMember:
+		return LoadForQuery
+	case isPrivileged != nil && isPrivileged(e.Role):
+		return LoadForRole
+	}
+	return LoadNormally
+}
 
 // queueUntilEntityLoaded queues a message if its entity is being read from the store, or must be read first. It returns false when the
 // entity can handle the message now.
@@ -29,11 +53,12 @@ func (w *Worker) queueUntilEntityLoaded(it *mailboxItem) (isTaken bool) {
 		}
 		key := strings.Clone(key)
 		partition := it.env.Partition
+		priority := w.loadPriorityOf(&it.env)
 		waiting = new([]mailboxItem)
-		done := func(err error) {
-			_ = w.pool.enqueueTaskForKey(key, func(w *Worker) { w.handleMessagesAfterLoad(key, waiting, err) }) // fails only on shutdown
+		done := func(err error) { // enqueueing fails only on shutdown
+			_ = w.pool.enqueueTaskForKey(key, func(w *Worker) { w.handleMessagesAfterLoad(key, waiting, priority, err) })
 		}
-		if !load(partition, key, done) {
+		if !load(partition, key, priority, done) {
 			return false
 		}
 		w.loads[key] = waiting
@@ -49,15 +74,21 @@ func (w *Worker) queueUntilEntityLoaded(it *mailboxItem) (isTaken bool) {
 	return true
 }
 
-// handleMessagesAfterLoad lets an entity handle the messages that waited while it was read. The first one creates it.
-func (w *Worker) handleMessagesAfterLoad(key string, waiting *[]mailboxItem, loadErr error) {
+// handleMessagesAfterLoad lets an entity handle the messages that waited while it was read. The first one creates it. If there was no
+// memory for the load, a message with a higher priority begins another. Otherwise a guest could keep a host out, by always calling first.
+func (w *Worker) handleMessagesAfterLoad(key string, waiting *[]mailboxItem, priority LoadPriority, loadErr error) {
 	if w.loads[key] != waiting {
 		return // the partition has moved to another node meanwhile
 	}
 
 	delete(w.loads, key)
 	for i := range *waiting {
-		switch it := &(*waiting)[i]; {
+		it := &(*waiting)[i]
+		if errors.Is(loadErr, ErrNoMemory) && w.loadPriorityOf(&it.env) > priority {
+			loadErr = nil // the remaining messages wait behind this one
+		}
+
+		switch {
 		case loadErr != nil && w.slots[key] == nil:
 			w.refuseAndFree(it, errors.Join(ErrStore, loadErr))
 		case !w.parked.hasLease:

@@ -21,7 +21,7 @@ type reader struct {
 	loaded sync.Map // maps keys to state.Sections
 }
 
-func (r *reader) load(_ uint16, key string, done func(error)) bool {
+func (r *reader) load(_ uint16, key string, _ LoadPriority, done func(error)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, ok := r.loaded.Load(key); ok {

@@ -95,7 +95,9 @@ type Options struct {
 	//
 	// done may be called on any goroutine. After it, TakeSaved has the entity's state. Until then the entity's messages wait, so there is
 	// only one load, however many messages arrive. After an error they are rejected with ErrStore.
-	Load func(partition uint16, key string, done func(err error)) bool
+	Load func(partition uint16, key string, priority LoadPriority, done func(err error)) bool
+	// IsPrivileged reports whether the messages of a client with this role load their entities with LoadForRole. It may be nil.
+	IsPrivileged func(role string) bool
 	// IsHeld reports whether an entity must not be created yet. Its messages wait as they do for Load. It may be nil.
 	IsHeld func(key string) bool
 	// TakeSaved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that

@@ -5,6 +5,7 @@ package hostile
 import (
 	"crypto/tls"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -25,8 +26,15 @@ import (
 // startSmallCluster starts secured nodes with all games and data directories. The kernel kills each at its memory limit in mibs.
 func startSmallCluster(t *testing.T, v *vault, mibs ...int) (nodes []*node) {
 	t.Helper()
+	return startSmallClusterIn(t, v, t.TempDir(), mibs...)
+}
+
+// startSmallClusterIn is startSmallCluster with the data directories below dir. They may have data.
+func startSmallClusterIn(t *testing.T, v *vault, dir string, mibs ...int) (nodes []*node) {
+	t.Helper()
 	for i, mib := range mibs {
-		args := []string{"--node", fmt.Sprint("n", i), "--expect", fmt.Sprint(len(mibs))}
+		name := fmt.Sprint("n", i)
+		args := []string{"--node", name, "--expect", fmt.Sprint(len(mibs)), "--data-dir", filepath.Join(dir, name)}
 		if i > 0 {
 			args = append(args, "--join", nodes[0].Gossip)
 		}
@@ -48,7 +56,7 @@ func startSmallCluster(t *testing.T, v *vault, mibs ...int) (nodes []*node) {
 
 func startSmallNode(t *testing.T, v *vault, mib int, args ...string) *node {
 	t.Helper()
-	args = append(args, "--data-dir", t.TempDir(), "--auth", "jwt", "--auth-key-file", v.file("check.json"),
+	args = append(args, "--auth", "jwt", "--auth-key-file", v.file("check.json"),
 		"--tls-cert", v.file("players.pem"), "--tls-key", v.file("players.key"))
 	n := launch(t, inControlGroup(t, hoardCommand(), mib), args...)
 	n.forgiven = true // a busy machine makes the store slow
@@ -213,7 +221,7 @@ func TestIdlePlayers_EvictedForFailover(t *testing.T) {
 	growAll(nodes, stateBytes, stateBytes)
 	nodes[2].mayEnd = true
 	nodes[2].Kill()
-	nodes[2] = startSmallNode(t, v, mib, "--node", "fresh", "--join", nodes[0].Gossip)
+	nodes[2] = startSmallNode(t, v, mib, "--node", "fresh", "--data-dir", t.TempDir(), "--join", nodes[0].Gossip)
 	growAll(nodes[:2], 0, stateBytes)
 	testkit.Await(t, "the new node has caught up", func() bool {
 		table, err := admin.GetTable.Call(t.Context(), nodes[0].Client(""), admin.None{})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -78,6 +79,7 @@ var mobAddress = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}
 type mob struct {
 	nodes     []*node
 	perSecond int // calls of each player
+	addresses int // the number of addresses from mobAddress on that the players share; 0 counts as 1
 	logins    atomic.Int64
 }
 
@@ -118,7 +120,9 @@ func sleep(ctx context.Context, d time.Duration) (isAwake bool) {
 }
 
 func (m *mob) abuseOneConnection(ctx context.Context, player int, token string, kind *abuse, sent *int) {
-	dialer := tls.Dialer{NetDialer: &net.Dialer{LocalAddr: mobAddress},
+	from := &net.TCPAddr{IP: slices.Clone(mobAddress.IP)}
+	from.IP[len(from.IP)-1] += byte(player % max(m.addresses, 1))
+	dialer := tls.Dialer{NetDialer: &net.Dialer{LocalAddr: from},
 		Config: &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}}
 	c, err := dialer.DialContext(ctx, "tcp", m.nodes[player%len(m.nodes)].Players)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/base/sched"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -155,7 +156,7 @@ func TestSimAlarms_RunBeforeTheNextMessage(t *testing.T) {
 		later := time.Now().Add(24 * time.Hour)
 		for _, n := range w.slots {
 			for partition := range uint16(shard.Partitions) {
-				n.core.Partitions.LoadDue(partition, later, 100, func(string, bool) {})
+				n.core.Partitions.LoadDue(partition, later, 100, func(string, replica.WakeUp) {})
 			}
 		}
 		w.run(time.Second, nil)

@@ -124,9 +124,15 @@ func (k *conn) Push(b []byte, _ []envelope.Mark) { k.Send(b) }
 func (k *conn) Send(b []byte)                    { k.write(&k.frames, b) }
 func (k *conn) Welcome(b []byte)                 { k.write(&k.welcome, b) }
 
+// roleHolder is the only player whose token has a role.
+const roleHolder = "producer"
+
 func (k *conn) Role() string {
 	if k.Identity().IsGuest {
 		return part.GuestRole
+	}
+	if k.player == roleHolder {
+		return "host"
 	}
 	return part.AnyRole
 }

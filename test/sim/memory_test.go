@@ -4,12 +4,16 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"gamed/games/trivia"
 	"gamed/internal/base/budget"
+	"gamed/internal/base/timing"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/protocol"
 )
 
 // fillMemory makes all nodes use about 80 % of their limit, whatever they evict.
@@ -113,7 +117,7 @@ func TestSimGuests_PlayOnWhenFailoverFillsMemory(t *testing.T) {
 
 		w.do("kill 3")
 		w.fillMemory()
-		if !w.run(5*time.Second, func() bool { return w.slots[0].memory.RefusesAddress(hall) }) {
+		if !w.run(5*time.Second, func() bool { return w.slots[0].memory.Limits(hall) }) {
 			w.fail("the hall is not a large address")
 		}
 		for _, p := range slices.Concat(fans, fighters) {
@@ -136,5 +140,91 @@ func TestSimGuests_PlayOnWhenFailoverFillsMemory(t *testing.T) {
 			p.leave(true)
 		}
 		w.skip(time.Hour) // the match ticks until it expires
+	})
+}
+
+// A host has prepared a large show, which is only in the store. A guest keeps asking for it, so the host's call waits behind its load.
+func TestSimHost_LoadsShowWhileMemoryIsShort(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.memoryLimit = 8 << 20
+		w.idleTimeout = time.Second
+		w.buildCluster(3, 0, true, pick(w.rnd, "files", "database"))
+		show := quiz(100)
+		for i := range show.Questions {
+			show.Questions[i].Text = strings.Repeat("?", 200)
+		}
+		host := w.addPhone(roleHolder, "trivia:friday", 0)
+		w.callAll("open", show, host)
+		if !w.run(5*time.Minute, func() bool { return !slices.Contains(w.keysInMemory(), envelope.RoomKey(host.topic)) }) {
+			w.fail("the show is still in memory")
+		}
+
+		guest := w.addGuests(netip.MustParseAddr("192.0.2.1"), "eve", host.topic, 1)[0]
+		w.fillMemory()
+		w.actors = append(w.actors, func() { guest.cast(host.topic, "stage", nil) })
+		hasJoined := false
+		guest.call("join", nil, func(code protocol.Code, _ part.Payload) { hasJoined = code == protocol.CodeOK })
+		if w.run(3*time.Second, func() bool { return hasJoined }) {
+			w.fail("a guest has loaded a large room at 80 %%")
+		}
+
+		w.callAll("join", nil, host)
+		w.callAll("abort", nil, host)
+		host.leave(true)
+		guest.leave(true)
+	})
+}
+
+func (w *world) countPlayersInMemory() int {
+	keys := slices.DeleteFunc(w.keysInMemory(), func(key string) bool { return !strings.HasPrefix(key, envelope.PlayerPrefix) })
+	slices.Sort(keys)
+	return len(slices.Compact(keys))
+}
+
+// The power fails, and the nodes start while memory is short. Two clients return, and the others never do.
+func TestSimStart_PostponesSessionsWhileMemoryIsShort(t *testing.T) {
+	seeds(t, 2, 10, func(w *world) {
+		w.memoryLimit = 8 << 20
+		w.buildCluster(3, 0, true, pick(w.rnd, "files", "database"))
+		phones := w.addGuests(netip.MustParseAddr("192.0.2.1"), "fan", "chat:hall", 40)
+		for i, p := range phones[20:] {
+			p.topic = fmt.Sprint("chat:corner-", i)
+		}
+		w.callAll("join", nil, phones...)
+		w.run(5*time.Second, nil)
+
+		w.do("cut-power")
+		for _, p := range phones {
+			p.disconnect(time.Hour)
+		}
+		for _, d := range w.disks {
+			d.gray.leakedPercent = 25
+		}
+		w.startDeadNodes()
+		w.run(time.Minute, nil)
+		if loaded := w.countPlayersInMemory(); loaded > 0 {
+			w.fail("%d sessions are in memory, want all to wait in the store", loaded)
+		}
+
+		returning := []*phone{phones[0], phones[20]}
+		for _, p := range returning {
+			p.retryAt = w.now()
+		}
+		w.callAll("who", nil, returning...)
+		w.run(min(w.sessionTTL*3/2, timing.DisplacedGrace-time.Minute/2), nil) // the rooms ask about their absent members
+		if loaded := w.countPlayersInMemory(); loaded != len(returning) {
+			w.fail("%d players are in memory, want only the %d who have returned", loaded, len(returning))
+		}
+
+		w.run(w.sessionTTL+timing.DisplacedGrace, nil)
+		for i, reply := range w.callAll("who", nil, returning...) {
+			if count := new(reply.Fields()).Int("count"); count != 1 || returning[i].sessions != 1 {
+				w.fail("%s has %d members, and %s has had %d sessions; want 1 and 1", returning[i].topic, count, returning[i].name,
+					returning[i].sessions)
+			}
+		}
+		for _, p := range phones {
+			p.leave(true)
+		}
 	})
 }

@@ -16,7 +16,26 @@ type addedField struct {
 }
 
 // addedFields are the fields that the predecessor does not have. Delete all entries when the predecessor changes.
-var addedFields = []addedField{}
+var addedFields = []addedField{
+	{name: "the census's sites and unspent bytes", fromEnvelope: withoutCensusAdditions},
+}
+
+// withoutCensusAdditions leaves the fields of core's memoryReport that the predecessor has.
+func withoutCensusAdditions(e *envelope.Envelope) {
+	type consumer struct {
+		Name  string
+		Bytes int64
+	}
+	var old struct {
+		Players   int64      `msgpack:"players"`
+		Total     int64      `msgpack:"total"`
+		Addresses []consumer `msgpack:"addresses"`
+		InRooms   []consumer `msgpack:"in_rooms"`
+	}
+	if e.Kind == envelope.Census && envelope.Unmarshal(e.Payload, &old) == nil {
+		e.Payload = envelope.Marshal(&old)
+	}
+}
 
 // inMessage returns a function that edits the control messages of one kind.
 func inMessage[M any, P interface {

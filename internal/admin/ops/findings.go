@@ -26,7 +26,7 @@ func describeMemoryRefusals(memory *budget.Budget) string {
 	case isAddressRefused:
 		return fmt.Sprintf("so many guests have come from %s that it gets no more. If that is an attack, block the address. "+
 			"If it is a proxy, use --proxy-networks. Otherwise %s", address, advice)
-	case memory.IsRefusing():
+	case memory.IsRefusing() || memory.IsLimiting():
 	case memory.AlarmsExceed(budget.AlarmShare):
 		return "so many players and rooms wait for a timer that guests cannot create rooms with one: " + advice
 	default:

@@ -6,9 +6,10 @@
 //	peer.SetPeerUsage(name, b.Usage())     // the other nodes act too, because this node has copies of their entities
 //	report := b.SetCensus(census)          // while memory fills or is tight: what each player and address holds on this node
 //	peer.SetPeerReport(name, report)
-//	b.Refuses(address, bytes)              // a player's entity asks before it grows
+//	b.Limits(address)                      // a player's entity asks before each call
+//	b.Refuses(address, bytes)              // and before it grows
 //
-// See docs/adr/0107.
+// See docs/adr/0107 and 0198.
 package budget
 
 import (
@@ -27,7 +28,7 @@ const (
 	Ample    Level = iota
 	Tight          // idle entities are evicted
 	Short          // caches are trimmed, replica catch-up is throttled, and the largest consumers may not grow
-	Critical       // nobody who holds more than the average may grow, and the largest addresses get no new sessions
+	Critical       // nobody who holds more than the average may grow, and no player of a large address
 	Shedding       // nobody gets a new session, and replica catch-up pauses
 	Full           // nobody can log in, and nobody may grow
 )
@@ -39,6 +40,9 @@ var levelPercents = [...]uint64{Ample: 0, Tight: 50, Short: 65, Critical: 75, Sh
 // growthPercent is how far large changes may fill the memory. The rest is for small ones, and for what the store needs to write them.
 const growthPercent = 70
 
+// addressPercent is how far one address may fill the memory. It is below growthPercent, so that others can still load and grow.
+const addressPercent = 60
+
 // Budget is the memory budget of one node. Any goroutine may call its methods, and none of them blocks. The methods that only read accept a
 // nil Budget, which never reports pressure.
 type Budget struct {
@@ -47,6 +51,8 @@ type Budget struct {
 	level         atomic.Uint32
 	headroom      atomic.Int64  // bytes that TryGrow may still grant before the next measurement
 	peerHeadroom  atomic.Int64  // the same for the peer with the least headroom
+	addressRoom   atomic.Int64  // bytes that the fullest node has left below addressPercent; negative above it
+	isCrowded     atomic.Bool   // a node uses growthPercent of its limit
 	smallestLimit atomic.Uint64 // of any node; 0: none has one
 	ranking       atomic.Pointer[ranking]
 	wasShort      atomic.Bool // memory was short recently, so the largest consumers are still rejected
@@ -57,7 +63,7 @@ type Budget struct {
 	shortageEntries entryCounts // those that were made while memory was short
 
 	mu    sync.Mutex // guards what follows
-	own   Usage
+	own   nodeState
 	peers map[string]nodeState // by the node's name
 }
 
@@ -87,20 +93,27 @@ func (b *Budget) SetUsed(used uint64) {
 func (b *Budget) Usage() Usage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.own
+	return b.own.Usage
 }
 
 // updateClusterLevel finds the node under the highest memory pressure. The caller holds the lock.
 func (b *Budget) updateClusterLevel() {
 	level := b.own.level()
 	smallest := b.limit
+	addressRoom := b.own.roomBelow(addressPercent)
+	isCrowded := b.own.headroom() <= 0
 	for _, peer := range sched.Range(b.peers) {
 		level = max(level, peer.level())
+		addressRoom = min(addressRoom, peer.roomBelow(addressPercent))
+		isCrowded = isCrowded || peer.headroom() <= 0
 		if smallest == 0 || peer.Limit > 0 && peer.Limit < smallest {
 			smallest = peer.Limit
 		}
 	}
+
 	b.smallestLimit.Store(smallest)
+	b.addressRoom.Store(addressRoom)
+	b.isCrowded.Store(isCrowded)
 	b.level.Store(uint32(level))
 }
 
@@ -127,6 +140,9 @@ func (b *Budget) SetWasShort(wasShort bool) { b.wasShort.Store(wasShort) }
 
 // IsRefusing reports whether Refuses may return true for anybody.
 func (b *Budget) IsRefusing() bool { return b != nil && (b.Level() >= Short || b.wasShort.Load()) }
+
+// IsCrowded reports whether any node uses 70 % of its limit. Then no session keeps a long history.
+func (b *Budget) IsCrowded() bool { return b != nil && b.isCrowded.Load() }
 
 // LevelOf returns the level of another node.
 func (b *Budget) LevelOf(node string) Level {

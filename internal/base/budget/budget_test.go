@@ -54,8 +54,8 @@ func TestBudget_AdmitsSoleSmallAddress(t *testing.T) {
 	c.AddPlayer(honest, mib)
 	b.SetCensus(c)
 	b.SetUsed(160 * mib)
-	if b.RefusesAddress(honest) {
-		t.Error("RefusesAddress = true for an address that uses 1 of 200 MiB, want false")
+	if b.Limits(honest) {
+		t.Error("Limits = true for an address that uses 1 of 200 MiB, want false")
 	}
 }
 
@@ -71,7 +71,7 @@ func TestBudget_ShedsForPeerUnderPressure(t *testing.T) {
 	census := crowdedCensus()
 	census.Merge(inRooms)
 	owner.SetCensus(census)
-	if !owner.RefusesAddress(hostile) || owner.RefusesAddress(honest) || owner.TryGrow(mib) {
+	if !owner.Limits(hostile) || owner.Limits(honest) || owner.TryGrow(mib) {
 		t.Error("with a peer under memory pressure, want the owner to reject growth and the hostile address, but not the honest one")
 	}
 	if got := owner.BytesInRooms("eve"); got != 100<<10 || owner.LevelOf("small") != Critical {
@@ -101,5 +101,43 @@ func TestBudget_KeepsSheddingLargestAfterPressure(t *testing.T) {
 	b.SetWasShort(true)
 	if !b.Refuses(hostile, 100<<10) || b.Refuses(honest, 100<<10) {
 		t.Error("after SetWasShort, want only the hostile address rejected, as at the level Short")
+	}
+}
+
+// hallCensus has 2,000 sessions of 6 KiB at these addresses in turn. They may grow by 20,000 KiB together.
+func hallCensus(addresses ...netip.Addr) *Census {
+	c := new(Census)
+	for i := range 2000 {
+		c.AddSession(addresses[i%len(addresses)], 6<<10)
+	}
+	return c
+}
+
+func TestBudget_LimitsLargeAddressBeforeItsSessionsGrow(t *testing.T) {
+	b := New(200 * mib)
+	b.SetCensus(hallCensus(hostile))
+	for used, want := range map[uint64]bool{100 * mib: false, 101 * mib: true} {
+		b.SetUsed(used)
+		if b.Limits(hostile) != want || b.IsLimiting() != want || b.Limits(honest) {
+			t.Errorf("at %d of 200 MiB: Limits = %v, and %v for another address; want %v and false", used/mib, b.Limits(hostile),
+				b.Limits(honest), want)
+		}
+	}
+}
+
+func TestBudget_SumsIPv6Site(t *testing.T) {
+	var networks []netip.Addr
+	for i := range 256 {
+		networks = append(networks, netip.AddrFrom16([16]byte{0x20, 0x01, 0x0d, 0xb8, 7: byte(i), 15: 1}))
+	}
+
+	peer, b := New(200*mib), New(200*mib)
+	b.SetPeerReport("peer", peer.SetCensus(hallCensus(networks...)))
+	b.SetUsed(120 * mib)
+	if neighbor := netip.MustParseAddr("2001:db8:0:100::1"); !b.Limits(networks[255]) || b.Limits(neighbor) {
+		t.Errorf("Limits = %v within the /56, and %v beside it; want true and false", b.Limits(networks[255]), b.Limits(neighbor))
+	}
+	if got := b.LargestAddress().Name; got != "2001:db8::/56" {
+		t.Errorf("LargestAddress = %q, want the /56", got)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"gamed/internal/base/limit"
 	"gamed/internal/base/sched"
 )
 
@@ -16,7 +15,7 @@ import (
 type Census struct {
 	players   int64
 	total     int64
-	byAddress map[netip.Addr]int64
+	byNetwork map[netip.Prefix]holding
 	inRooms   map[string]int64 // by player
 }
 
@@ -26,11 +25,23 @@ func (c *Census) AddPlayer(address netip.Addr, bytes int) {
 	c.AddSocket(address, bytes)
 }
 
+// AddSession is AddPlayer for a player with a session, which may grow to the Allowance whatever the budget decides.
+func (c *Census) AddSession(address netip.Addr, bytes int) {
+	c.players++
+	c.add(address, holding{bytes: int64(bytes), unspent: int64(max(Allowance-bytes, 0))})
+}
+
 // AddSocket counts the buffers of a socket.
 func (c *Census) AddSocket(address netip.Addr, bytes int) {
-	c.total += int64(bytes)
-	if address.IsValid() {
-		c.byAddress = addTo(c.byAddress, limit.AddrKey(address), int64(bytes))
+	c.add(address, holding{bytes: int64(bytes)})
+}
+
+func (c *Census) add(address netip.Addr, h holding) {
+	c.total += h.bytes
+	for _, network := range networksOf(address) {
+		if network.IsValid() {
+			c.byNetwork = addHolding(c.byNetwork, network, h)
+		}
 	}
 }
 
@@ -44,8 +55,8 @@ func (c *Census) AddRoomShare(player string, bytes int) {
 func (c *Census) Merge(other *Census) {
 	c.players += other.players
 	c.total += other.total
-	for address, bytes := range sched.Range(other.byAddress) {
-		c.byAddress = addTo(c.byAddress, address, bytes)
+	for network, h := range sched.Range(other.byNetwork) {
+		c.byNetwork = addHolding(c.byNetwork, network, h)
 	}
 	for player, bytes := range sched.Range(other.inRooms) {
 		c.inRooms = addTo(c.inRooms, player, bytes)
@@ -65,15 +76,17 @@ type Usage struct{ Limit, Used uint64 }
 
 // Report is what a node tells the others about its last census.
 type Report struct {
-	Players, Total int64 // Total is in bytes
-	Addresses      []Consumer
+	Players, Total int64      // Total is in bytes
+	Addresses      []Consumer // IPv4 addresses, and the first addresses of IPv6 /64 networks
+	Sites          []Consumer // IPv6 /56 networks, with their prefix length
 	InRooms        []Consumer // players
 }
 
-// Consumer is a player or an address, with the bytes that it holds.
+// Consumer is a player, an address or a site, with the bytes that it holds.
 type Consumer struct {
-	Name  string
-	Bytes int64
+	Name    string
+	Bytes   int64
+	Unspent int64 `msgpack:"Unspent,omitempty"` // bytes that its sessions may add before each has its Allowance
 }
 
 // A report has only the largest consumers.
@@ -92,33 +105,61 @@ func (u Usage) level() Level {
 }
 
 // headroom returns how many bytes large changes may still take.
-func (u Usage) headroom() int64 {
+func (u Usage) headroom() int64 { return u.roomBelow(growthPercent) }
+
+// roomBelow returns how many bytes are left below a percentage of the limit.
+func (u Usage) roomBelow(percent uint64) int64 {
 	if u.Limit == 0 {
 		return math.MaxInt64
 	}
-	return int64(u.Limit/100*growthPercent) - int64(u.Used) //nolint:gosec // no machine has 2⁶³ bytes
+	return int64(u.Limit/100*percent) - int64(u.Used) //nolint:gosec // no machine has 2⁶³ bytes
 }
 
-func largestConsumers[K comparable](sums map[K]int64, n int, nameOf func(K) string) (list []Consumer) {
-	keys := slices.DeleteFunc(slices.Collect(sched.Keys(sums)), func(key K) bool { return sums[key] < minReportedBytes })
-	slices.SortFunc(keys, func(a, b K) int { return cmp.Compare(sums[b], sums[a]) })
-	for _, key := range keys[:min(len(keys), n)] {
-		list = append(list, Consumer{Name: nameOf(key), Bytes: sums[key]})
+// largestConsumers returns the n consumers that hold most.
+func largestConsumers(all []Consumer, n int) []Consumer {
+	slices.SortFunc(all, func(a, b Consumer) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	return slices.Clone(all[:min(len(all), n)])
+}
+
+func (c *Census) report() Report {
+	var addresses, sites, players []Consumer
+	for network, h := range sched.Range(c.byNetwork) {
+		switch {
+		case h.bytes < minReportedBytes:
+		case isSite(network):
+			sites = append(sites, h.consumer(network))
+		default:
+			addresses = append(addresses, h.consumer(network))
+		}
 	}
-	return list
+	for player, bytes := range sched.Range(c.inRooms) {
+		if bytes >= minReportedBytes {
+			players = append(players, Consumer{Name: player, Bytes: bytes})
+		}
+	}
+
+	return Report{Players: c.players, Total: c.total, Addresses: largestConsumers(addresses, maxReportedAddresses),
+		Sites: largestConsumers(sites, maxReportedAddresses), InRooms: largestConsumers(players, maxReportedPlayers)}
 }
 
 // SetCensus records the newest census of this node, and ranks the consumers of the cluster anew. It returns the report for the other nodes.
 func (b *Budget) SetCensus(c *Census) Report {
-	own := Report{Players: c.players, Total: c.total, Addresses: largestConsumers(c.byAddress, maxReportedAddresses, netip.Addr.String),
-		InRooms: largestConsumers(c.inRooms, maxReportedPlayers, func(player string) string { return player })}
-
+	report := c.report()
 	b.mu.Lock()
-	nodes := append(slices.Collect(sched.Values(b.peers)), nodeState{Usage: b.own, Report: own})
+	b.own.Report = report
+	b.mu.Unlock()
+
+	b.rank()
+	return report
+}
+
+// rank sums the latest reports of all nodes.
+func (b *Budget) rank() {
+	b.mu.Lock()
+	nodes := append(slices.Collect(sched.Values(b.peers)), b.own)
 	b.mu.Unlock()
 
 	b.ranking.Store(rankConsumers(nodes, b.smallestLimit.Load()))
-	return own
 }
 
 // nodeState is a node's latest report. It stays valid until the node leaves: a node that is too busy to report is probably still under
@@ -131,8 +172,12 @@ type nodeState struct {
 // SetPeerReport records the report of another node, and retains its lists.
 func (b *Budget) SetPeerReport(node string, r Report) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	b.peers[node] = nodeState{Usage: b.peers[node].Usage, Report: r}
+	b.mu.Unlock()
+
+	if b.Level() == Ample { // otherwise this node's next census is about to rank
+		b.rank()
+	}
 }
 
 // SetPeerUsage records the memory usage of another node.
@@ -171,12 +216,16 @@ func (b *Budget) ForgetPeers(isGone func(node string) bool) {
 
 // ranking is the sum of the reports of all nodes. It is immutable.
 type ranking struct {
-	average        int64                // bytes per player
-	largeAddresses map[netip.Addr]int64 // those that may be rejected
-	inRooms        map[string]int64
+	average     int64                    // bytes per player
+	large       map[netip.Prefix]holding // the large addresses and sites. Their unspent bytes are those on one node
+	mostUnspent int64                    // of any of them
+	inRooms     map[string]int64
 }
 
-// An address is large if its players hold an eighth of the memory counted on all nodes, and a 32nd of the smallest memory limit of any
+// holders is the number of nodes that have each session in memory, by default.
+const holders = 3
+
+// An address or a site is large if its players hold an eighth of the memory counted on all nodes, and a 32nd of the smallest memory limit of any
 // node. Without the second condition, a school class behind one address would be rejected on a node whose memory is used up by something
 // else.
 const (
@@ -195,17 +244,30 @@ func rankConsumers(reports []nodeState, smallestLimit uint64) *ranking {
 		for _, c := range report.InRooms {
 			r.inRooms = addTo(r.inRooms, c.Name, c.Bytes)
 		}
-		for _, c := range report.Addresses {
-			if address, err := netip.ParseAddr(c.Name); err == nil {
-				r.largeAddresses = addTo(r.largeAddresses, address, c.Bytes)
+		for _, c := range slices.Concat(report.Addresses, report.Sites) {
+			if network := parseNetwork(c.Name); network.IsValid() {
+				onOneNode := c.Unspent * holders / int64(max(len(reports), holders))
+				r.large = addHolding(r.large, network, holding{bytes: c.Bytes, unspent: onOneNode})
 			}
 		}
 	}
 
 	r.average = total / max(players, 1)
 	least := max(total/largeAddressOfTotal, int64(smallestLimit/largeAddressOfLimit)) //nolint:gosec // no machine has 2⁶³ bytes
-	maps.DeleteFunc(r.largeAddresses, func(_ netip.Addr, bytes int64) bool { return bytes < least })
+	maps.DeleteFunc(r.large, func(_ netip.Prefix, h holding) bool { return h.bytes < least })
+	for _, h := range sched.Range(r.large) {
+		r.mostUnspent = max(r.mostUnspent, h.unspent)
+	}
 	return r
+}
+
+// findLarge returns what an address holds if it is large, or what its site holds if that is.
+func (r *ranking) findLarge(address netip.Addr) (h holding, isLarge bool) {
+	networks := networksOf(address)
+	if h, isLarge = r.large[networks[1]]; !isLarge {
+		h, isLarge = r.large[networks[0]]
+	}
+	return h, isLarge
 }
 
 // Sizes of players, in bytes. A player in a show holds about 7 KiB.
@@ -220,14 +282,33 @@ const (
 // BytesInRooms returns what the rooms of all nodes hold for a player, by the last census.
 func (b *Budget) BytesInRooms(player string) int { return int(b.ranking.Load().inRooms[player]) }
 
-// IsLargeAddress reports whether an address is one of the largest consumers, by the last census.
+// IsLargeAddress reports whether an address or its site is one of the largest consumers, by the last census.
 func (b *Budget) IsLargeAddress(address netip.Addr) bool {
-	return b.ranking.Load().largeAddresses[limit.AddrKey(address)] > 0
+	_, isLarge := b.ranking.Load().findLarge(address)
+	return isLarge
 }
 
-// RefusesAddress reports whether an address may get no more memory at all, not even for a new session.
-func (b *Budget) RefusesAddress(address netip.Addr) bool {
-	return b.Level() >= Critical && b.IsLargeAddress(address)
+// Limits reports whether an address gets no new session, and its players have a ceiling. That is so if it is large, and the fullest node
+// would reach 60 % if each of its sessions grew to the Allowance.
+func (b *Budget) Limits(address netip.Addr) bool {
+	if !b.IsLimiting() {
+		return false
+	}
+	h, isLarge := b.ranking.Load().findLarge(address)
+	return isLarge && b.lacksRoomFor(h.unspent)
+}
+
+// IsLimiting reports whether Limits is true for any address.
+func (b *Budget) IsLimiting() bool {
+	if b == nil {
+		return false
+	}
+	r := b.ranking.Load()
+	return len(r.large) > 0 && b.lacksRoomFor(r.mostUnspent)
+}
+
+func (b *Budget) lacksRoomFor(unspent int64) bool {
+	return unspent >= b.addressRoom.Load() || b.wasShort.Load()
 }
 
 // Refuses reports whether a player from this address, who holds this many bytes, may not grow.
@@ -238,10 +319,11 @@ func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
 
 	level := b.Level()
 	average := int(b.ranking.Load().average)
+	isLarge := b.IsLargeAddress(address)
 	switch {
-	case level == Full || b.RefusesAddress(address):
+	case level == Full || level >= Critical && isLarge:
 		return true
-	case level == Shedding || b.IsLargeAddress(address):
+	case level == Shedding || isLarge:
 		return bytes >= Allowance
 	case level == Critical:
 		return bytes >= max(2*Allowance, average)
@@ -249,12 +331,17 @@ func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
 	return bytes >= max(largePlayer, largeOverAverage*average)
 }
 
-// LargestAddress returns the large address that holds most. Its name is "" if no address is large.
-func (b *Budget) LargestAddress() (largest Consumer) {
-	for address, bytes := range sched.Range(b.ranking.Load().largeAddresses) {
-		if bytes > largest.Bytes {
-			largest = Consumer{Name: address.String(), Bytes: bytes}
+// LargestAddress returns the large address that holds most, or else the largest site. Its name is "" if neither is large.
+func (b *Budget) LargestAddress() Consumer {
+	var address, site Consumer
+	for network, h := range sched.Range(b.ranking.Load().large) {
+		largest := &address
+		if isSite(network) {
+			largest = &site
+		}
+		if h.bytes > largest.Bytes {
+			*largest = h.consumer(network)
 		}
 	}
-	return largest
+	return cmp.Or(address, site)
 }

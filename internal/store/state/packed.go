@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 
 	"gamed/internal/base/sched"
@@ -91,7 +92,7 @@ func (p *Packed) Apply(change []byte) error {
 		*p = Packed{large: p.Sections()}
 	}
 	if p.large != nil {
-		return p.large.Apply(change)
+		return p.applyToMap(change)
 	}
 
 	c := wire.NewCursor(change)
@@ -113,4 +114,17 @@ func (p *Packed) Apply(change []byte) error {
 		*p = Packed{large: p.Sections()}
 	}
 	return nil
+}
+
+// applyToMap is Apply for a large state. A map never shrinks, so it is rebuilt when one change has deleted half of its sections, as when a
+// session drops its history.
+func (p *Packed) applyToMap(change []byte) error {
+	before := len(p.large)
+	err := p.large.Apply(change)
+	if 2*len(p.large) < before {
+		rest := make(Sections, len(p.large))
+		maps.Copy(rest, p.large)
+		*p = Pack(rest)
+	}
+	return err
 }

@@ -39,6 +39,25 @@ type Change struct {
 
 	patched     []byte // the first patchedUpTo bytes of pairs, with patches instead of values; see Replace
 	patchedUpTo int
+
+	measured *int // if set, Put only adds the section's size to it; see Measure
+}
+
+// SectionOverhead is about how many bytes a section takes in a map, besides its name and value.
+const SectionOverhead = 80
+
+// Measure returns about how many bytes the sections that record puts take on a copy. It copies none of them.
+func Measure(record func(*Change)) (bytes int) {
+	record(&Change{measured: &bytes})
+	return bytes
+}
+
+// Footprint returns about how many bytes the sections take in memory.
+func (s Sections) Footprint() (bytes int) {
+	for name, value := range s {
+		bytes += SectionOverhead + len(name) + len(value)
+	}
+	return bytes
 }
 
 // Reset empties the change.
@@ -58,6 +77,11 @@ func (c *Change) Empty() bool { return c.count == 0 }
 
 // Put sets a section. It copies name and value.
 func (c *Change) Put(name string, value []byte) {
+	if c.measured != nil {
+		*c.measured += SectionOverhead + len(name) + len(value)
+		return
+	}
+
 	c.count++
 	c.pairs = wire.AppendBin(wire.AppendStr(c.pairs, name), value)
 }

@@ -1,0 +1,97 @@
+package core
+
+import (
+	"time"
+
+	"gamed/internal/base/budget"
+	"gamed/internal/base/timing"
+	"gamed/internal/entity"
+	"gamed/internal/envelope"
+	"gamed/internal/player"
+	"gamed/internal/replica"
+	"gamed/internal/room"
+	"gamed/internal/shard"
+	"gamed/internal/store/state"
+)
+
+// The store may have more sessions than fit into memory, for example after an attack on larger nodes. So a start from the store loads only
+// some of the entities that merely wait for a client. The others get an alarm. Any message loads them earlier, such as a client's resume.
+// Entities with other work are always loaded: interrupted transfers, running rooms and contestants. See docs/adr/0198.
+
+const (
+	// A start loads waiting entities up to this fraction of the memory limit. The copies of other nodes' partitions come on top.
+	waitingShare = 16
+	// Postponed sessions end at a rate of this fraction of the limit per second, because each loads its rooms to leave them.
+	expiryShare = 512
+	// A postponed room is loaded this long after the sessions before it have ended. It then finds the members that have no session at all.
+	postponedRoomDelay = 10 * time.Minute
+	// startGap is the time without a waiting entity after which the next one belongs to another start.
+	startGap = time.Minute
+)
+
+// postponer decides which entities a start from the store leaves there. It belongs to the goroutine that scans the store.
+type postponer struct {
+	core        *Core
+	lastAt      time.Time
+	loadedBytes int           // of the waiting entities that this start has loaded
+	backlog     time.Duration // how long it takes to end the sessions that this start has postponed
+}
+
+// postpone implements replica.StoreWriterOptions.Postpone.
+func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
+	opt := &p.core.opt
+	_, isPlayer := envelope.PlayerOf(key)
+	isWaiting := isPlayer && player.OnlyAwaitsClient(s, opt.Games) || !isPlayer && room.OnlyAwaitsMembers(s)
+	if !isWaiting || entity.HasWork(s) {
+		return 0
+	}
+
+	now := time.Now()
+	if now.Sub(p.lastAt) >= startGap {
+		*p = postponer{core: p.core}
+	}
+	p.lastAt = now
+
+	// A player's alarm means that its session has expired, so it cannot stand for an earlier timer too.
+	expiresAt := opt.Clock.Of(now).Add(opt.SessionTTL + timing.DisplacedGrace + p.backlog)
+	alarm := replica.NewAlarm(expiresAt, false)
+	timer := entity.AlarmOf(s)
+	hasRoom := p.loadedBytes < opt.Memory.Share(waitingShare) && opt.Memory.Level() == budget.Ample
+	if hasRoom || timer != 0 && timer < alarm {
+		p.loadedBytes += player.StoredBytes(s)
+		return 0
+	}
+
+	if isPlayer {
+		p.backlog += time.Duration(player.StoredBytes(s)) * time.Second / time.Duration(opt.Memory.Share(expiryShare))
+		return alarm
+	}
+	alarm = replica.NewAlarm(expiresAt.Add(postponedRoomDelay), false)
+	if timer != 0 {
+		return min(alarm, timer)
+	}
+	return alarm
+}
+
+// buildStoredEntity implements replica.StoreWriterOptions.Build. While memory is tight, a player drops its history at once.
+func (c *Core) buildStoredEntity(key string) {
+	c.Workers.Activate([]string{key}, func() {})
+	if c.opt.Memory.Level() == budget.Ample {
+		return
+	}
+
+	_ = c.Workers.WithEntity(key, func(w *shard.Worker, e shard.Entity) { // it fails only on shutdown
+		if p, isPlayer := e.(*player.Entity); isPlayer {
+			w.WithEntity(key, func(shard.Entity) { p.TrimHistory(w) })
+		}
+	})
+}
+
+// expireStoredSession ends a postponed session, unless a message has loaded its player meanwhile. That may have been its client's resume.
+func (c *Core) expireStoredSession(key string, done func()) {
+	c.Workers.Visit(key, func(w *shard.Worker, wasInMemory bool) {
+		if !wasInMemory {
+			w.WithEntity(key, func(e shard.Entity) { e.(*player.Entity).ExpireSession(w) })
+		}
+	}, func(bool) { done() })
+}
