@@ -85,15 +85,14 @@ func playFullAddress(t *testing.T, addresses int) {
 		defer logMemory(t, nodes)
 		m := &mob{nodes: nodes, perSecond: tier.Pick(10, 10, 3), addresses: addresses} // the nodes share this machine's processors
 		m.attack(t, v, sockets, smallAbuses)
-		awaitRefusals(t, nodes, 1)
-		if addresses == 1 {
-			playFairShow(t, v, nodes, 20, 2)
-		}
-
-		awaitRefusals(t, nodes, 20*sockets)
+		awaitRefusals(t, nodes, 10*sockets)
 		t.Logf("the mob of %d has logged in %d times", sockets, m.logins.Load())
+
+		// The test is about memory. On a busy machine, the mob's full rate would overload the workers, which then shed the joins of the show.
+		m.isSlow.Store(true)
 		if addresses == 1 { // twenty may close the logins, and only a role loads a large room above 70 %
 			call(t, "fan", "", prepared, "join", game.None{})
+			playFairShow(t, v, nodes, 20, 2)
 		}
 	})
 

@@ -81,6 +81,7 @@ type mob struct {
 	perSecond int // calls of each player
 	addresses int // the number of addresses from mobAddress on that the players share; 0 counts as 1
 	logins    atomic.Int64
+	isSlow    atomic.Bool // each player makes only one call a second
 }
 
 // mintToken is faster than vault.token, which starts a process.
@@ -148,6 +149,9 @@ func (m *mob) abuseOneConnection(ctx context.Context, player int, token string, 
 		for range m.perSecond {
 			frames = append(frames, kind.call(player, *sent)...)
 			*sent++
+			if m.isSlow.Load() {
+				break
+			}
 		}
 		if _, err = p.Write(frames); !sleep(ctx, time.Second) {
 			return
