@@ -282,8 +282,8 @@ func (c *crowd) measure() (held, charged int) {
 	return (c.heapOfNode() - c.base) / crowdSize, c.takeCensus() / crowdSize
 }
 
-// TestRandomClients_StayWithinBudget has no list of attacks. In each run, all clients repeat a few random habits. First memory is ample, and
-// then it is so short that the budget must stop them. In the full tier, every event of the built-in games leads several runs.
+// TestRandomClients_StayWithinBudget has no list of attacks. In each run, all clients repeat a few random habits. First memory is ample,
+// and then it is so short that the budget must stop them. In the full tier, every event of the built-in games leads several runs.
 func TestRandomClients_StayWithinBudget(t *testing.T) {
 	all := allEvents()
 	order := rand.New(rand.NewPCG(tier.Seed(t), 0)).Perm(len(all))
@@ -318,6 +318,7 @@ func (c *crowd) check(percent uint64, slack int) {
 			limit>>10, c.habits)
 	}
 	if held-heldBefore > max(charged-chargedBefore, 0)+slack {
-		c.tb.Errorf("at %d %% a session grows without a charge, from %d to %d KiB in 4 s; habits: %v", percent, heldBefore>>10, held>>10, c.habits)
+		c.tb.Errorf("at %d %% a session grows without a charge, from %d to %d KiB in 4 s; habits: %v", percent, heldBefore>>10, held>>10,
+			c.habits)
 	}
 }

@@ -73,8 +73,8 @@ func (p *Entity) wouldJumpCeiling(now time.Time, growth int) bool {
 	return growth > budget.SmallGrowth && p.staysAboveCeiling(now, growth)
 }
 
-// chargeSentBytes counts a call to a room towards the player's ceiling, until a census has seen what the room keeps of it. A join may create
-// the room.
+// chargeSentBytes counts a call to a room towards the player's ceiling, until a census has seen what the room keeps of it. A join may
+// create the room.
 func (p *Entity) chargeSentBytes(topic, event string, payloadBytes int) {
 	f := p.footprint
 	if f == nil || f.ceiling.bytes == 0 {

@@ -107,7 +107,8 @@ func TestGate_RejectsAllButLeave(t *testing.T) {
 		r.joinRoom(1, 1, session, "rooms:a")
 		r.exceedCeiling()
 
-		calls := [][2]string{{"solo:", "get"}, {"nothing:", "x"}, {"probe:new", "add"}, {"rooms:a", "join"}, {"rooms:a", "x"}, {"rooms:b", "leave"}}
+		calls := [][2]string{{"solo:", "get"}, {"nothing:", "x"}, {"probe:new", "add"}, {"rooms:a", "join"},
+			{"rooms:a", "x"}, {"rooms:b", "leave"}}
 		for i, call := range calls {
 			wantCode(t, r.call(1, uint64(i+2), call[0], call[1], nil), protocol.CodeBusy)
 			r.send(1, frames{}.call(0, call[0], call[1], nil))

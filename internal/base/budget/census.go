@@ -225,9 +225,9 @@ type ranking struct {
 // holders is the number of nodes that have each session in memory, by default.
 const holders = 3
 
-// An address or a site is large if its players hold an eighth of the memory counted on all nodes, and a 32nd of the smallest memory limit of any
-// node. Without the second condition, a school class behind one address would be rejected on a node whose memory is used up by something
-// else.
+// An address or a site is large if its players hold an eighth of the memory counted on all nodes, and a 32nd of the smallest memory limit
+// of any node. Without the second condition, a school class behind one address would be rejected on a node whose memory is used up by
+// something else.
 const (
 	largeAddressOfTotal = 8
 	largeAddressOfLimit = 32
