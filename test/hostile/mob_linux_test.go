@@ -81,7 +81,7 @@ type mob struct {
 	perSecond int // calls of each player
 	addresses int // the number of addresses from mobAddress on that the players share; 0 counts as 1
 	logins    atomic.Int64
-	isSlow    atomic.Bool // each player makes only one call a second
+	isSlow    atomic.Bool // each player makes only one call in five seconds
 }
 
 // mintToken is faster than vault.token, which starts a process.
@@ -150,6 +150,7 @@ func (m *mob) abuseOneConnection(ctx context.Context, player int, token string, 
 			frames = append(frames, kind.call(player, *sent)...)
 			*sent++
 			if m.isSlow.Load() {
+				sleep(ctx, 4*time.Second)
 				break
 			}
 		}
