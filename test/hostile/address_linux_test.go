@@ -36,7 +36,7 @@ func repeatJoin(player, n int) []byte {
 
 // TestOneAddress_TakesNoNode: an address opens all the sockets that three nodes allow it by default, and fills their sessions. Beside it,
 // others must load a prepared show and play a fair one. Then all nodes are killed, and must start again with less memory than
-// the sessions had. The ci tier has a quarter of the sockets, on smaller nodes.
+// the sessions had. The ci tier has a quarter of the sockets on smaller nodes, and only loads the show.
 func TestOneAddress_TakesNoNode(t *testing.T) {
 	t.Run("one address", func(t *testing.T) { playFullAddress(t, 1) })
 	t.Run("twenty share the sockets", func(t *testing.T) {
@@ -92,6 +92,8 @@ func playFullAddress(t *testing.T, addresses int) {
 		m.isSlow.Store(true)
 		if addresses == 1 { // twenty may close the logins, and only a role loads a large room above 70 %
 			call(t, "fan", "", prepared, "join", game.None{})
+		}
+		if addresses == 1 && tier.IsFull() { // in the ci tier, TestHostilePlayers_CrashNoNode plays this show beside a smaller mob
 			playFairShow(t, v, nodes, 20, 2)
 		}
 	})
