@@ -375,6 +375,20 @@ func TestDatabase_LowerCounter(t *testing.T) {
 	}
 }
 
+// A cluster without data directories may be recovered every day. Its table must not grow with that.
+func TestClaim_TableKeepsLatestPredecessors(t *testing.T) {
+	const last = 3 * maxPredecessors
+	table := &shard.Table{Cluster: 1}
+	for id := shard.ClusterID(2); id <= last; id++ {
+		c := claimState{newCluster: id, replaced: store.Claim{Cluster: uint64(table.Cluster), Parent: uint64(table.Parent)}}
+		table = &shard.Table{Cluster: id, Parent: table.Cluster, Predecessors: c.predecessorsOfNewCluster(table)}
+	}
+
+	if got := table.Predecessors; len(got) != maxPredecessors || got[0] != last-maxPredecessors || got[len(got)-1] != last-1 {
+		t.Errorf("Predecessors = %v, want the %d clusters before %d", got, maxPredecessors, last)
+	}
+}
+
 // FuzzTable decodes arbitrary bytes. An accepted table must survive a round trip.
 func FuzzTable(base *testing.F) {
 	f := tier.NewFuzzer(base)
