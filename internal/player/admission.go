@@ -126,7 +126,7 @@ func (p *Entity) markIfUrgent(w *shard.Worker, c *clientCall, topic string) {
 }
 
 // checkCeiling is the gate: it rejects the calls and casts of a player who is above its ceiling, whatever they would do. The player can
-// still leave its rooms, and play by hand in those where it is in play.
+// still leave its rooms, return to a running show, and play by hand in the rooms where it is in play.
 func (a *admission) checkCeiling() bool {
 	p := a.player
 	if !p.staysAboveCeiling(a.worker.Now(), 0) {
@@ -134,10 +134,10 @@ func (a *admission) checkCeiling() bool {
 	}
 
 	topic := string(a.call.Topic)
-	if event := string(a.call.Event); event != joinEvent && p.session.isMemberOf(topic) {
-		if event == leaveEvent {
-			return true
-		}
+	switch event, isMember := string(a.call.Event), p.session.isMemberOf(topic); {
+	case event == joinEvent && !isMember && p.mayReturnTo(a.worker.Now(), p.findPart(topic)), event == leaveEvent && isMember:
+		return true
+	case event != joinEvent && isMember:
 		p.markIfUrgent(a.worker, a.call, topic)
 		if a.call.priority.Has(envelope.FlagUrgent) {
 			return true

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -217,4 +218,42 @@ func TestSize_CountsRoomsAfterSessionHasEnded(t *testing.T) {
 			}
 		})
 	})
+}
+
+// A node has taken over a partition from the store, and postponed a session whose client only listens.
+func TestExpireSession_SparesSocketOfLiveGateway(t *testing.T) {
+	for _, isGatewayAlive := range []bool{true, false} {
+		run(t, func(t *testing.T, r *rig) {
+			r.hello(1, "")
+			r.SetTable(entitytest.NewTable(2, r.Self()))
+			if isGatewayAlive {
+				r.SetTable(entitytest.NewTable(2, r.Self(), far))
+			}
+			r.entity(func(w *shard.Worker, p *Entity) {
+				p.ExpireSession(w)
+				if hasSession := p.session != nil; hasSession != isGatewayAlive {
+					t.Errorf("the gateway is alive = %v: the session continues = %v, want the same", isGatewayAlive, hasSession)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyAwaitsClient_DependsOnMemberships(t *testing.T) {
+	games := map[string]*part.Game{"show": {Name: "show", Player: part.SingleKind[part.Player](part.Capabilities{FollowsRoom: true}, nil)}}
+	for name, c := range map[string]struct {
+		topics []string
+		want   bool
+	}{
+		"a contestant":        {topics: []string{"show:a"}},
+		"a former contestant": {topics: []string{"chat:a"}, want: true},
+	} {
+		stored := state.Sections{state.SessionSection: (&session{id: "session", topics: c.topics}).appendEncoded(nil)}
+		if c.want {
+			stored[state.PlayerPartPrefix+"show:a"] = part.EmptyMap
+		}
+		if got := OnlyAwaitsClient(stored, games); got != c.want {
+			t.Errorf("%s: OnlyAwaitsClient = %v, want %v", name, got, c.want)
+		}
+	}
 }

@@ -1,9 +1,8 @@
 package player
 
 import (
-	"strings"
+	"slices"
 
-	"gamed/internal/base/sched"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
@@ -13,18 +12,16 @@ import (
 // OnlyAwaitsClient reports whether a stored player has a session, and no room needs it in memory. A contestant is needed: a room's tallies
 // and queries reach only players in memory.
 func OnlyAwaitsClient(s state.Sections, games map[string]*part.Game) bool {
-	if !HasSession(s) || s.HasPrefix(state.TallyPrefix) || IsNeededByRoom(s, games) {
+	session, _, hasSession := parseSession(s[state.SessionSection])
+	if !hasSession || s.HasPrefix(state.TallyPrefix) || IsNeededByRoom(s, games) {
 		return false
 	}
 
-	for section := range sched.Range(s) {
-		topic, isPart := strings.CutPrefix(section, state.PlayerPartPrefix)
+	return !slices.ContainsFunc(session.topics, func(topic string) bool {
 		name, id, _ := protocol.SplitTopic(topic)
-		if g := games[name]; isPart && g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom {
-			return false
-		}
-	}
-	return true
+		g := games[name]
+		return g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom
+	})
 }
 
 // StoredBytes estimates how much memory a stored entity takes once it is loaded. For a player that includes the rooms of its session.
@@ -36,14 +33,16 @@ func StoredBytes(s state.Sections) int {
 	return bytes
 }
 
-// ExpireSession ends a session whose time has passed while it was only in the store.
+// ExpireSession ends a session whose time has passed while it was only in the store. If its gateway may still have the socket, the session
+// continues like any other.
 func (p *Entity) ExpireSession(w *shard.Worker) {
-	if p.session == nil {
+	s := p.session
+	if s == nil || s.conn != 0 && p.deps.Replica.Router.Table().Has(s.node) || p.mayBeAcrossNetworkSplit(s.node) {
 		return
 	}
 
 	p.beginMessage()
-	p.session.conn = 0
+	s.conn = 0
 	p.endSession(w, part.DownEnded)
 	p.finishMessage(w)
 }
