@@ -173,6 +173,9 @@ func (t *tournament) checkIdle(idleRate float64) {
 // awaitIdle lets up to two hours pass, in steps: a session expires, then its room is vacant, and then both are idle. The daily sweep may
 // load an entity again, so it is enough that each has left memory once.
 func (w *world) awaitIdle(idleRate float64) {
+	w.hasAudit = true // only the audit finds a member whose leave the store has lost
+	w.run(agreementTime, nil)
+
 	rate := math.Inf(1)
 	resident := w.keysInMemory()
 	// Without a store the rooms stay. Their members must be gone too, because a skip stops the play clock of an attended room.
