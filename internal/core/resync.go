@@ -55,7 +55,7 @@ func (q *resyncQueue) take() resync {
 func partitionsThatMayHaveLostSockets(old, t *shard.Table, self shard.NodeID) (set shard.PartitionSet) {
 	mayHaveBeenOut := t.Term > old.Term+1 || !old.Has(self) || old.IsCutOff != t.IsCutOff
 	for partition := range uint16(shard.Partitions) {
-		if t.Has(self) && (mayHaveBeenOut || t.Assignments[partition].StartTerm > old.Term) {
+		if t.Has(self) && (mayHaveBeenOut || t.Assignments[partition].HistoryTerm() > old.Term) {
 			set.Add(partition)
 		}
 	}

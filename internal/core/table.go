@@ -55,7 +55,9 @@ func (c *Core) Install(t *shard.Table) {
 		c.Gateway.GoawayAll(protocol.CodeMoved, "a network partition has healed: resume", 50)
 	}
 
-	c.Relays.DropStaleTopics(func(topic string) uint64 { return t.Assignments[shard.PartitionOf(envelope.RoomKey(topic))].StartTerm })
+	c.Relays.DropStaleTopics(func(topic string) uint64 {
+		return t.Assignments[shard.PartitionOf(envelope.RoomKey(topic))].HistoryTerm()
+	})
 	if t.IsCutOff && !old.IsCutOff { // Receive has dropped the messages of the nodes that were cut off sooner
 		for _, node := range t.Nodes {
 			if node != c.Router.Self() {

@@ -15,8 +15,9 @@ import (
 // storedEndKey is the key, in the first push after a jump, of the offset at which the stored stream ended.
 const storedEndKey = "after"
 
+// startTerm also counts a start from a replica that has fallen behind.
 func (p *Entity) startTerm() uint64 {
-	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm
+	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].HistoryTerm()
 }
 
 // needsJump is false for a player without a session, because a client forgets its offsets with its session.

@@ -473,7 +473,7 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 	table := r.deps.Replica.Router.Table()
 	var restarted shard.PartitionSet
 	for partition := range r.members.countByPartition.Keys() {
-		if table.Assignments[partition].StartTerm > clock.tableTerm {
+		if table.Assignments[partition].HistoryTerm() > clock.tableTerm {
 			restarted.Add(partition)
 		}
 	}

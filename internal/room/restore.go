@@ -177,8 +177,9 @@ func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeI
 	return hasLostSockets
 }
 
+// startTerm also counts a start from a replica that has fallen behind.
 func (r *Entity) startTerm() uint64 {
-	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].StartTerm
+	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].HistoryTerm()
 }
 
 // jumpAfterStart makes the stream jump if the room's partition has started from the store since the room last ran. The relays close the

@@ -139,7 +139,13 @@ type Assignment struct {
 	// LoneSince is the first of the tables in which the partition has had too few holders to acknowledge a durable change. It is 0 while
 	// CanAcknowledge is true, or if a leader of 0.5.0 has dropped the field.
 	LoneSince uint64
+	// RollbackTerm is the table that last continued the partition from a replica that had fallen behind, because all holders were given up.
+	// It is 0 if that has not happened since the last start from the store, or if a leader of 0.5.0 has dropped the field.
+	RollbackTerm uint64
 }
+
+// HistoryTerm returns the last table after which the partition may have been behind what clients have seen. Its streams jump for that.
+func (a *Assignment) HistoryTerm() uint64 { return max(a.StartTerm, a.RollbackTerm) }
 
 // RequiredDisks returns on how many disks a durable change must be before it is acknowledged, with a file store (rule 8 of
 // docs/how-it-works/architecture.md). It must be on the disk of every holder too.

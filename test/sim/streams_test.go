@@ -102,7 +102,7 @@ func (c *client) continueStreams(welcome wire.Welcome) {
 // latestStartTerm looks at all nodes' tables, because the gateway's may be old.
 func (c *client) latestStartTerm() (term uint64) {
 	for _, n := range c.w.slots {
-		term = max(term, n.machine.Table().Assignments[shard.PartitionOf(envelope.PlayerPrefix+c.name)].StartTerm)
+		term = max(term, n.machine.Table().Assignments[shard.PartitionOf(envelope.PlayerPrefix+c.name)].HistoryTerm())
 	}
 	return term
 }

@@ -380,6 +380,7 @@ type assignmentDraft struct {
 	replicas        []shard.Replica
 	targetIDs       []shard.MemberID
 	startsFromStore bool // the partition starts from the store
+	rollsBack       bool // it continues from a replica that has fallen behind
 }
 
 // updateAssignments lets update change each assignment. One that differs from the last table gets a new term. It reports whether there was
@@ -400,8 +401,12 @@ func (d *tableDraft) updateAssignments(update func(*assignmentDraft)) (isChanged
 		if ownerOf(draft.replicas) != ownerOf(draft.old.Replicas) || draft.startsFromStore {
 			assignment.OwnerTerm = d.Term
 		}
+		if draft.rollsBack {
+			assignment.RollbackTerm = d.Term
+		}
 		if draft.startsFromStore {
 			assignment.StartTerm = d.Term
+			assignment.RollbackTerm = 0
 		}
 	}
 	return isChanged
@@ -524,6 +529,7 @@ func (a *assignmentDraft) promoteFreshestSpareToCopy() {
 		s := a.replicaOf(last.Member)
 		s.Role = shard.Copy
 		s.HeldUntil = 0
+		a.rollsBack = true
 		a.addNotice(Partial, "go on from an older state, because their owner and all copies are given up")
 	}
 }

@@ -37,6 +37,7 @@ type storedTable struct {
 	LoneSince    []byte `msgpack:"lone_since,omitempty"` // unsigned varints: a partition, and its LoneSince as a distance to Term
 
 	Predecessors []shard.ClusterID `msgpack:"predecessors,omitempty"` // 0.5.0 drops these too
+	Rollbacks    []byte            `msgpack:"rollbacks,omitempty"`    // like LoneSince, for RollbackTerm
 }
 
 type storedMember struct {
@@ -100,6 +101,9 @@ func (s *storedTable) putDiskRules(t *shard.Table) {
 		if a.LoneSince != 0 {
 			s.LoneSince = binary.AppendUvarint(binary.AppendUvarint(s.LoneSince, uint64(p)), t.Term-a.LoneSince)
 		}
+		if a.RollbackTerm != 0 {
+			s.Rollbacks = binary.AppendUvarint(binary.AppendUvarint(s.Rollbacks, uint64(p)), t.Term-a.RollbackTerm)
+		}
 	}
 	if !twoDisks.Empty() {
 		s.TwoDisks = twoDisks[:]
@@ -117,6 +121,11 @@ func (s *storedTable) readDiskRules(t *shard.Table) (ok bool) {
 	for len(r.rest) > 0 && !r.isBad {
 		a := &t.Assignments[r.readUvarint(shard.Partitions-1)]
 		a.LoneSince = t.Term - r.readUvarint(t.Term)
+	}
+
+	for r.rest = s.Rollbacks; len(r.rest) > 0 && !r.isBad; {
+		a := &t.Assignments[r.readUvarint(shard.Partitions-1)]
+		a.RollbackTerm = t.Term - r.readUvarint(t.Term)
 	}
 	return !r.isBad
 }
