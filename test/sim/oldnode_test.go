@@ -18,6 +18,7 @@ type addedField struct {
 // addedFields are the fields that the predecessor does not have. Delete all entries when the predecessor changes.
 var addedFields = []addedField{
 	{name: "the census's sites and unspent bytes", fromEnvelope: withoutCensusAdditions},
+	{name: "the term of the applied entry", fromReport: func(r *consensus.Report) { r.AppliedTerm = 0 }},
 }
 
 // withoutCensusAdditions leaves the fields of core's memoryReport that the predecessor has.

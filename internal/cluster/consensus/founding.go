@@ -447,7 +447,7 @@ func (m *Machine) resetToBlankNode(yieldTo shard.NodeID) {
 	m.log = nil
 	m.joining = nil
 	m.table = shard.Initial()
-	m.applied = 0
+	m.applied = entryID{}
 	m.member = shard.MemberID(m.randomID())
 	m.filled = Filled{}
 	m.mustSendHeartbeats = true

@@ -184,6 +184,27 @@ func (l *raftLog) lastIndex() uint64 {
 	return last
 }
 
+// entryID identifies a log entry. Two logs that have it are equal up to it (Raft's log matching property).
+type entryID struct{ index, term uint64 }
+
+func (l *raftLog) lastApplied() entryID {
+	term, _ := l.storage.Term(l.applied) // the applied entry is never compacted
+	return entryID{index: l.applied, term: term}
+}
+
+// learnCommit commits the log up to an entry that another member has committed, if it has that entry. Raft must have no leader and no
+// pending output. The library takes a commit index only from a leader, so the member passes for one during a heartbeat.
+func (l *raftLog) learnCommit(from shard.MemberID, committed entryID) {
+	status := l.node.BasicStatus()
+	if term, err := l.storage.Term(committed.index); err != nil || term != committed.term || committed.index <= status.GetCommit() {
+		return
+	}
+
+	_ = l.node.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(from)), To: new(uint64(l.self)),
+		Term: new(status.GetTerm()), Commit: new(committed.index)}) // it fails only for local messages and responses
+	_ = l.node.ForgetLeader() // never fails
+}
+
 func (l *raftLog) isJointConfig() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
 
 // hasNoPendingWork reports whether every entry is applied, and no change of voters is under way.
