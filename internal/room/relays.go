@@ -49,9 +49,6 @@ func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold
 	}
 
 	r.scheduleFullView(m)
-	if replayFrames != nil && m.gotTargetedPush && !m.hasMissed {
-		r.views.needState = append(r.views.needState, m)
-	}
 	if r.joinBatch.isExecuting() && replayFrames == nil && hold == envelope.FlagHold {
 		r.joinBatch.queueAttach(m)
 		return
@@ -171,6 +168,9 @@ func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 			continue
 		}
 		r.attachSocketToStream(retry.name, append([][]byte{}, r.rewritePushesForReplay(w, frames, retry.fromOffset)...), 0)
+		if m.gotTargetedPush { // the relay confirms a push even if it does not know the receiver
+			r.receipts.queueRepair(m)
+		}
 	}
 }
 
@@ -253,6 +253,9 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 
 	r.putMemberSection(m)
 	r.attachSocketToStream(m.name, replay, 0)
+	if m.gotTargetedPush && !missed {
+		r.views.needState = append(r.views.needState, m)
+	}
 	r.Outbox.Route(&reply)
 	r.announceConnection(w, m)
 }

@@ -205,6 +205,8 @@ var clubTasks = map[string]*part.Task{
 	"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 }
 
+func (*club) View(*part.Context, string) part.Payload { return part.EmptyMap }
+
 func (r *club) OnCall(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	me := m.From.Player

@@ -1,6 +1,7 @@
 package room
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -205,6 +206,23 @@ func TestMember_QueriedWhenGatewayReturns(t *testing.T) {
 		time.Sleep(time.Hour)
 		if asked() != 0 {
 			t.Error("AskMember was retried after the resume")
+		}
+	})
+}
+
+// A push to Bob reaches the relay before the retry of his Attach. The relay drops it, and its receipt covers it all the same.
+func TestAttach_RetryRepairsTargetedPush(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.SetReachable(far.Name, false)
+		r.resume("bob", 50, -1)
+		r.SetReachable(far.Name, true)
+		r.ok("ann", "send", text("bob"))
+		time.Sleep(time.Second)
+
+		isState := func(s sent) bool { return s.Kind == envelope.Push && bytes.Contains(s.Payload, []byte("state")) }
+		if got := r.Drain(); !slices.ContainsFunc(got, isState) {
+			t.Errorf("the relay got %+v, want a state for bob", got)
 		}
 	})
 }
