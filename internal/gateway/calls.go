@@ -53,6 +53,7 @@ type openCall struct {
 	frameStart   uint32        // where the call's frame begins in buf.frames
 	size         uint32        // length of the frame
 	wasResent    bool          // it was sent more than once
+	overtakenBy  uint8         // later calls that have been closed, up to lastOvertake
 	transit      transit
 	barrier      barrierPhase
 	phase        callPhase
@@ -76,6 +77,7 @@ type transit uint8
 const (
 	justSent  transit = iota
 	timed             // it was sent before the probe of callBuffer.timer, so it is lost when that timer is due
+	overtaken         // many later calls have their replies, so its own may be lost
 	inBacklog         // it has to be sent
 )
 
@@ -283,13 +285,40 @@ func (c *openCalls) markAllLost() {
 	}
 }
 
-// detectLoss moves the lost calls to the backlog, and reports whether there are any. As in TCP, one timer runs for the oldest call. A sweep
-// starts it, so a call that gets its reply before the next sweep costs nothing.
+// A call is sent again when 32, 64 and 96 later calls have their replies, as in TCP's fast retransmit. If its own reply was lost, the owner
+// must get it while that reply is among the 128 that it caches. A timer is too slow for a client that calls often.
+const (
+	overtakesPerResend = 32
+	lastOvertake       = 3 * overtakesPerResend
+)
+
+func (call *openCall) countOvertake() {
+	if call.overtakenBy == lastOvertake {
+		return
+	}
+	call.overtakenBy++
+	if call.overtakenBy%overtakesPerResend == 0 && call.transit != inBacklog {
+		call.transit = overtaken
+	}
+}
+
+// detectLoss moves the lost calls to the backlog, and reports whether there are any.
 func (c *openCalls) detectLoss(now time.Time, path resend.Path) bool {
 	if len(c.open) == 0 {
 		return false
 	}
 
+	isOvertaken := slices.ContainsFunc(c.open, func(call openCall) bool { return call.transit == overtaken })
+	if isOvertaken {
+		path.CountResend()
+		c.changeTransit(overtaken, inBacklog)
+	}
+	return c.detectTimeout(now, path) || isOvertaken
+}
+
+// detectTimeout moves the overdue calls to the backlog. As in TCP, one timer runs for the oldest call. A sweep starts it, so a call that
+// gets its reply before the next sweep costs nothing.
+func (c *openCalls) detectTimeout(now time.Time, path resend.Path) bool {
 	timer := &c.buf.timer
 	if oldest := &c.open[0]; oldest.ref != c.buf.timedRef || oldest.transit != timed {
 		if oldest.ref != c.buf.timedRef {
@@ -497,6 +526,9 @@ func (c *openCalls) removeCall(i int) {
 	if i == 0 { // the usual case: replies come in order
 		c.open = c.open[1:]
 	} else {
+		for j := range c.open[:i] {
+			c.open[j].countOvertake()
+		}
 		c.open = slices.Delete(c.open, i, i+1)
 	}
 

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -22,6 +23,23 @@ func TestCall_RetriedAfterMove(t *testing.T) {
 		after := time.Duration(i+1) * 2 * time.Second
 		if late := c.detectLoss(now.Add(after), resend.Path{}); late != want {
 			t.Errorf("detectLoss after %v = %v, want %v", after, late, want)
+		}
+	}
+}
+
+// The reply to the first call is lost, and the client goes on. The owner would soon drop that reply from its cache.
+func TestCall_ResentWhenOvertaken(t *testing.T) {
+	var c openCalls
+	now := time.Now()
+	c.admitBytes(now, calls(1), nil)
+	for overtakes := uint64(1); overtakes <= 300; overtakes++ {
+		c.admitBytes(now, calls(1+overtakes), nil)
+		c.closeAnsweredCalls(replies(1 + overtakes))
+		if isLost := c.detectLoss(now, resend.Path{}); isLost != slices.Contains([]uint64{32, 64, 96}, overtakes) {
+			t.Fatalf("detectLoss after %d later replies = %v", overtakes, isLost)
+		}
+		for _, batch := range c.collectBacklog() {
+			c.markSent(batch.frames)
 		}
 	}
 }
