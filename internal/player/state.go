@@ -194,7 +194,7 @@ func (s *session) appendEncoded(b []byte) []byte {
 	b = wire.AppendUint(b, s.startOffset)
 	b = wire.AppendUint(b, s.highestLostRef)
 	b = wire.AppendUint(b, s.attempt)
-	b = appendTopics(b, s.topics)
+	b = appendTopics(b, s.replicatedTopics())
 	if s.conn == 0 {
 		b = wire.AppendInt(b, s.disconnectedAtMS)
 	}

@@ -107,7 +107,7 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, wasRerouted bool) {
 	isOfSession := p.session != nil && p.session.id == m.Session
 	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: m.WithoutFinalPushes()}))
-	if !isOfSession || !p.session.isMemberOf(m.Topic) {
+	if !isOfSession || !p.session.isMemberOf(m.Topic) && !p.session.isRejoining(m.Topic) {
 		return
 	}
 	if m.IsMove() {
@@ -137,6 +137,7 @@ func (p *Entity) pushMembershipEnd(topic string, reason part.EndReason) {
 // cancelStateRequests cancels the entity's requests for a room's state. Such a request is a join, and would undo the player's removal.
 func (p *Entity) cancelStateRequests(topic string) {
 	s := p.session
+	p.markIfRejoining(topic)
 	if s.resume != nil {
 		s.resume.missed = slices.DeleteFunc(s.resume.missed, func(m wire.Missed) bool { return m.Topic == topic })
 	}

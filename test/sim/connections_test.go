@@ -11,6 +11,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/entity/audit"
+	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
@@ -333,6 +334,35 @@ func TestSimAudit_RepairsGap(t *testing.T) {
 				ann := makeGap(w)
 				w.run(200*time.Millisecond, nil)
 				w.expectAgreement(ann)
+			})
+		})
+	}
+}
+
+// The room's reply to a resume overtakes the news that the game has removed Ann. So her entity takes her for a member whom the room has lost.
+func TestSimRemoval_EndsRejoin(t *testing.T) {
+	for name, moves := range map[string]bool{"on the same owner": false, "after a move": true} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				s := w.startDen(3, 0)
+				isRejoining := false
+				w.drops = func(e *envelope.Envelope) bool {
+					isRejoining = isRejoining || membership.IsStateRequest(e)
+					return membership.IsStateRequest(e) || e.Kind == envelope.Removed && (moves || !isRejoining)
+				}
+				w.callAll("remove", whom{Player: s.ann.name}, s.host)
+				s.ann.abandonSocket()
+				s.ann.connect(s.gateway)
+				w.expect(time.Second, "the join in Ann's name", func() bool { return isRejoining })
+				if moves {
+					s.owner.cordon(true)
+				}
+				w.run(3*time.Second, nil)
+
+				w.expectAgreement(s.ann)
+				if s.ann.isMember || s.ann.heard > 0 {
+					w.fail("Ann is a member again, although the game has removed her")
+				}
 			})
 		})
 	}
