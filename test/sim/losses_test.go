@@ -159,10 +159,9 @@ func (w *world) sparable(n *node) bool {
 // mayDrain reports whether gamed guarantees that no money is lost if a node gives its partitions away now. With a database, the leader
 // drops that node's copies while it believes that their owner is alive. If the owner is dead, only the database has the state then.
 func (w *world) mayDrain() bool {
-	isThoughtAlive := func(n *node) bool {
-		return n.dead && slices.ContainsFunc(w.liveNodes(), func(o *node) bool { return o.machine.Table().Has(n.id) })
-	}
-	return w.goBack == nil || !slices.ContainsFunc(w.slots, isThoughtAlive)
+	hasExited := func(process shard.NodeID) bool { return !w.isRunning(process) }
+	listsDeadProcess := func(n *node) bool { return slices.ContainsFunc(n.machine.Table().Nodes, hasExited) }
+	return w.goBack == nil || !slices.ContainsFunc(w.liveNodes(), listsDeadProcess)
 }
 
 // recordProposal is called for each message of a node.
