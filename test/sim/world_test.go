@@ -32,6 +32,8 @@ import (
 	"gamed/internal/shard/actor"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/internal/wire"
+	"gamed/protocol"
 )
 
 const (
@@ -398,6 +400,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	}
 	isFull := laneEnvelopes.IsReached(lane.dataCount/factor) || laneBytes.IsExceeded((lane.dataBytes+sizeInLane(encoded))/factor)
 	if isFull || n.isClogged(to, e) || n.w.rejects != nil && n.w.rejects(e) {
+		n.w.noteLostRejections(e)
 		n.w.logEnvelope(n.id.Name+" has a full lane to "+to.Name, e)
 		return mesh.ErrBusy
 	}
@@ -454,6 +457,24 @@ func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
 		}
 	}
 	return true
+}
+
+// noteLostRejections is called for an envelope that meets a full lane. A rejected call has lost its place in the order, even if the
+// rejection does not reach the client, and the gateway sends the call again.
+func (w *world) noteLostRejections(e *envelope.Envelope) {
+	if e.Kind != envelope.Out {
+		return
+	}
+
+	for frame, rest := envelope.CutFrame(e.Payload); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		r, isReply := wire.ParseReply(frame[wire.LengthSize:])
+		for _, c := range w.clients {
+			if isReply && r.Status.Class() == protocol.ClassRetry && c.conn != nil && c.conn.id == e.Conn {
+				c.logf("loses the rejection of call %d", r.Ref)
+				c.busy = max(c.busy, r.Ref)
+			}
+		}
+	}
 }
 
 // maxControlMessages is far more than a link carries before it times out, unless messages only cause further messages.
