@@ -50,13 +50,14 @@ var stops = []stop{
 func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
 	t.Run("everywhere", func(t *testing.T) {
 		t.Parallel()
-		playLeavers(t, stops, 64) // they fill 2 MiB between two measurements
+		playLeavers(t, stops, 0)
 	})
 
-	// Guests who stay in memory are charged to their address, which is refused for that. Those of a finished show leave only alarms.
+	// Guests who stay in memory are charged to their address, which is refused for that. Those of a finished show leave only alarms, which
+	// would need minutes to fill the node alone.
 	t.Run("only alarms", func(t *testing.T) {
 		t.Parallel()
-		if !playLeavers(t, []stop{{topic: finishedShow, event: "join"}}, 28) {
+		if !playLeavers(t, []stop{{topic: finishedShow, event: "join"}}, 68) {
 			t.Error("no guest was refused by the quota of its address")
 		}
 	})
@@ -64,15 +65,16 @@ func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
 	for i, s := range stops {
 		t.Run(s.name, func(t *testing.T) {
 			tier.Require(t, tier.Full)
-			playLeavers(t, stops[i:i+1], 32)
+			playLeavers(t, stops[i:i+1], 45)
 		})
 	}
 }
 
-func playLeavers(t *testing.T, stops []stop, limitMiB int) (hasMetQuota bool) {
-	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %. The newcomers stay, and take about 16 KiB each.
-	// They must not cover that distance by themselves.
-	const contestants, newcomers = 20, 50
+// playLeavers begins with an audience that takes the node to a percentage of its limit.
+func playLeavers(t *testing.T, stops []stop, startPercent float64) (hasMetQuota bool) {
+	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %. Its measurements vary by 3 MiB whatever its size, and
+	// the newcomers take 1 MiB. So a smaller node would redirect them by chance.
+	const limitMiB, contestants, newcomers = 64, 20, 50
 	v := newVault(t, "unused")
 	cmd := exec.Command(testkit.Gamed(t))
 	cmd.Env = append(os.Environ(), fmt.Sprintf("GOMEMLIMIT=%dMiB", limitMiB))
@@ -85,6 +87,8 @@ func playLeavers(t *testing.T, stops []stop, limitMiB int) (hasMetQuota bool) {
 	testkit.Must(t, err)
 	defer host.Close()
 	prepareShows(t, n, host, v.mintToken("feed", "feed"), contestants)
+
+	seatAudience(t, n, startPercent/100*(limitMiB<<20))
 
 	guests, hasMetQuota := streamLeavers(t, n, stops)
 	t.Logf("%d guests have come and gone", guests)
@@ -146,6 +150,30 @@ func prepareShows(t *testing.T, n *node, host *client.Client, feedToken string, 
 
 	n.visit(feedToken, func(call func(string, string, *part.Map)) {
 		call("odds:final", "event", part.NewMap().Int("seq", 1).Text("kind", "clock").Int("minute", 1))
+	})
+}
+
+// seatAudience logs in guests of many addresses until the node uses this much memory. They stay to the end of the test.
+func seatAudience(t *testing.T, n *node, bytes float64) {
+	const perAddress = 200
+	var audience []*peer
+	for ; n.metric("gamed_node_memory_used_bytes") < bytes; n.live() { // which collects garbage, so that the metric is fresh
+		from := &net.TCPAddr{IP: net.IPv4(127, 3, 0, byte(1+len(audience)/perAddress))}
+		for range perAddress {
+			p, err := loginNewGuest(n, from)
+			testkit.Must(t, err)
+			testkit.Must(t, p.SetDeadline(time.Time{}))
+			t.Cleanup(func() { _ = p.Close() })
+			audience = append(audience, p)
+		}
+	}
+
+	t.Logf("the audience has %d guests", len(audience))
+	every(t, 5*time.Second, func() bool {
+		for _, p := range audience {
+			_, _ = p.Write(wire.AppendPong(nil, wire.AppendUint(nil, 0))) // a guest who is dropped only makes room
+		}
+		return true
 	})
 }
 
