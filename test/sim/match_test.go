@@ -10,6 +10,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/store/state"
@@ -328,8 +329,16 @@ func (m *match) audit() {
 	}
 }
 
+// readLedger repeats a read that may be stale, because a live node may have been declared dead (limit 5 of promises.md).
 func (m *match) readLedger(p *phone, topic, event string) (ledger swarm.Ledger) {
-	if reply, code := m.request(p, topic, event, nil); code != protocol.CodeOK || reply.Decode(&ledger) != nil {
+	began := m.w.now()
+	reply, code := m.request(p, topic, event, nil)
+	if m.w.guesses.overlap(span{from: began, until: m.w.now()}) && !m.isStopped {
+		m.sleep(timing.Lease)
+		return m.readLedger(p, topic, event)
+	}
+
+	if code != protocol.CodeOK || reply.Decode(&ledger) != nil {
 		m.failUnlessForked("%s: %s returned %s: %q", p.name, event, code, reply)
 	}
 	return ledger
