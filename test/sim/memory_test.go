@@ -228,3 +228,30 @@ func TestSimStart_PostponesSessionsWhileMemoryIsShort(t *testing.T) {
 		}
 	})
 }
+
+// Anybody can be a member of a show that nobody has opened. So its members come first, but not whatever it takes.
+func TestSimStart_LoadsContestantsWhileTheyFit(t *testing.T) {
+	const fans = 20
+	for leakedPercent, want := range map[int]int{25: fans, 60: 0} {
+		seeds(t, 1, 5, func(w *world) {
+			w.memoryLimit = 8 << 20
+			w.buildCluster(3, 0, true, "files")
+			phones := w.addGuests(netip.MustParseAddr("192.0.2.1"), "fan", "trivia:unopened", fans)
+			w.callAll("join", nil, phones...)
+			w.run(5*time.Second, nil)
+
+			w.do("cut-power")
+			for _, p := range phones {
+				p.disconnect(time.Hour)
+			}
+			for _, d := range w.disks {
+				d.gray.leakedPercent = leakedPercent
+			}
+			w.startDeadNodes()
+			w.run(time.Minute, nil)
+			if loaded := w.countPlayersInMemory(); loaded != want {
+				w.fail("%d contestants are in memory after a leak of %d %%, want %d", loaded, leakedPercent, want)
+			}
+		})
+	}
+}
