@@ -75,6 +75,35 @@ func TestCopies_RecoveryOntoOneNodeNeedsOneDisk(t *testing.T) {
 	}
 }
 
+// Clients may have seen pushes that the spare has not, so the partition's streams must jump.
+func TestTable_MarksRollbackToSpare(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "", "", "")
+	w.within(10*time.Second, "the table to settle", w.isSettled)
+	var holders []*node
+	for _, r := range nodes[0].table.Assignments[0].Replicas {
+		holders = append(holders, nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.member == r.Member })])
+	}
+	line := func() *shard.Assignment { return &w.nodes[0].table.Assignments[0] }
+
+	w.isStuck = func(uint16) bool { return true }
+	w.kill(holders[2])
+	w.within(10*time.Second, "one copy", func() bool { return line().Count(shard.Copy) == 1 })
+	w.start(holders[2].cfg.Self.Name, "", holders[2].log)
+	w.run(time.Second, func() bool { return false })
+	before := w.nodes[0].table.Term
+
+	w.kill(holders[:2]...)
+	w.run(time.Second, func() bool { return false })
+	for _, lost := range holders[:2] {
+		w.step(w.nodes[0], Forget{Name: lost.cfg.Self.Name})
+	}
+	w.within(10*time.Second, "a new owner", func() bool { return ownerOf(line().Replicas) == holders[2].member })
+	if got := line().HistoryTerm(); got <= before {
+		t.Errorf("HistoryTerm = %d, want a table after %d", got, before)
+	}
+}
+
 // Forgetting the last copy must not make an earlier one look complete.
 func TestTable_KnowsWhoHasMissedNothing(t *testing.T) {
 	w := newWorld(t, withFiles)
