@@ -170,6 +170,11 @@ func (r *Runtime) Sender() resend.Sender {
 	return resend.Sender{Prober: r.deps.Prober, Outbox: &r.Outbox}
 }
 
+// HistoryTerm returns shard.Assignment.HistoryTerm for the entity's partition.
+func (r *Runtime) HistoryTerm() uint64 {
+	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].HistoryTerm()
+}
+
 // Start prepares for one message.
 func (r *Runtime) Start() {
 	r.local.Change.Reset()

@@ -92,7 +92,7 @@ type Envelope struct {
 
 	Ref      uint64           // the id of a call or request. Its reply echoes it
 	Attempt  uint64           // distinguishes the retries of one request. The Reply echoes it
-	FromTerm uint64           // the sender's partition's Term in a request or Ack, OwnerTerm in own pushes, StartTerm to a relay; 0: none
+	FromTerm uint64           // the sender's partition's Term in a request or Ack, OwnerTerm in own pushes, HistoryTerm to a relay; 0: none
 	TTL      time.Duration    // AskOpen: how long the socket must stay open. NodeCall: how long it may wait. In ms, rounded up
 	Age      time.Duration    // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
 	Received uint64           // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock

@@ -2,7 +2,6 @@ package player
 
 import (
 	"gamed/internal/part"
-	"gamed/internal/shard"
 	"gamed/internal/wire"
 )
 
@@ -15,13 +14,10 @@ import (
 // storedEndKey is the key, in the first push after a jump, of the offset at which the stored stream ended.
 const storedEndKey = "after"
 
-// startTerm also counts a start from a replica that has fallen behind.
-func (p *Entity) startTerm() uint64 {
-	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].HistoryTerm()
-}
-
 // needsJump is false for a player without a session, because a client forgets its offsets with its session.
-func (p *Entity) needsJump() bool { return p.session != nil && p.session.startTerm != p.startTerm() }
+func (p *Entity) needsJump() bool {
+	return p.session != nil && p.session.historyTerm != p.HistoryTerm()
+}
 
 // jumpAfterStart must be called before the own stream gets a push, or is read for a resume.
 func (p *Entity) jumpAfterStart() {
@@ -32,8 +28,8 @@ func (p *Entity) jumpAfterStart() {
 
 func (p *Entity) jump(reset part.Payload) {
 	s := p.session
-	p.ownStream.Jump(&p.local.Change, s.startTerm, p.startTerm())
-	s.startTerm = p.startTerm()
+	p.ownStream.Jump(&p.local.Change, s.historyTerm, p.HistoryTerm())
+	s.historyTerm = p.HistoryTerm()
 	p.dirty |= dirtySession
 	p.pushToOwnStream(wire.EventOffsetReset, reset)
 }

@@ -95,7 +95,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) (hasReus
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may still remember the refs that the last owner used
 	p.deps.Metrics.sessions.Add(1)
 	if detachPoint != nil {
-		s.startTerm-- // the stream has not jumped for that start
+		s.historyTerm-- // the stream has not jumped for that start
 		hasReusedOffsets = *detachPoint != p.ownStream.Offset()+1
 	}
 

@@ -35,7 +35,7 @@ import (
 //
 // Invariants:
 //   - spectating is a subset of topics.
-//   - The own stream gets no push, and no socket gets WELCOME, while startTerm differs from the partition's. See jumpAfterStart.
+//   - The own stream gets no push, and no socket gets WELCOME, while historyTerm differs from the partition's. See jumpAfterStart.
 //   - A ref that has run is in replies, or in openCalls, or at most replies.highestEvicted. So it never runs again.
 type session struct {
 	id              string // in hex: 8 random bytes, then the login's time with a checksum
@@ -67,7 +67,7 @@ type session struct {
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callBucket       limit.Bucket   // counts all calls against shard.HandRate
 	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
-	startTerm        uint64         // the partition's StartTerm when the session began, or when the own stream last jumped
+	historyTerm      uint64         // the partition's HistoryTerm when the session began, or when the own stream last jumped
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      resend.Timer   // when to ask the gateway again for the socket's offset in the own stream; unset once it is known
 	sample           audit.Sample   // of conn and topics; reset when either changes
@@ -141,7 +141,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		if s != nil {
 			p.endSession(w, part.DownEnded)
 		}
-		s = &session{id: id, startOffset: p.ownStream.Offset(), startTerm: p.startTerm()}
+		s = &session{id: id, startOffset: p.ownStream.Offset(), historyTerm: p.HistoryTerm()}
 		if e.Session != wire.LastSession { // the client asks for the last session when it was restarted. Then it retries no old calls
 			s.highestLostRef = h.Ref
 			s.replies.raiseHighestRef(h.Ref)

@@ -207,8 +207,8 @@ func (s *session) appendEncoded(b []byte) []byte {
 	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
 	needsIdentity := s.identity != (part.Identity{}) || needsSpectating
-	if s.startTerm != 0 || needsIdentity {
-		b = wire.AppendUint(b, s.startTerm)
+	if s.historyTerm != 0 || needsIdentity {
+		b = wire.AppendUint(b, s.historyTerm)
 	}
 	if needsIdentity {
 		b = appendIdentity(b, &s.identity)
@@ -279,7 +279,7 @@ func parseSession(b []byte) (s *session, detachPoint *uint64, good bool) {
 	if s.conn == 0 {
 		s.disconnectedAtMS, _ = c.Int()
 	}
-	s.startTerm, _ = c.Uint()
+	s.historyTerm, _ = c.Uint()
 	s.identity = readIdentity(&c)
 	for left, _ := c.Array(); left > 0 && good; left-- {
 		s.spectating = append(s.spectating, text())

@@ -34,5 +34,5 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 
 // releaseMemory frees the memory of an empty roster.
 func (r *roster) releaseMemory() {
-	*r = roster{lastSeq: r.lastSeq, nodes: r.nodes, startTerm: r.startTerm}
+	*r = roster{lastSeq: r.lastSeq, nodes: r.nodes, historyTerm: r.historyTerm}
 }

@@ -9,7 +9,7 @@ import (
 
 func TestFormats(t *testing.T) {
 	r := roster{nodes: []envelope.NodeID{{Name: "a", Boot: 9}}}
-	withTerm := roster{nodes: r.nodes, startTerm: 7}
+	withTerm := roster{nodes: r.nodes, historyTerm: 7}
 	m := member{session: "session", node: r.nodes[0], conn: 5, joinOffset: 1, seq: 2, joinRef: 4, attachOffset: 3,
 		isAwayForGame: true, hasMissed: true, group: "red"}
 	envelopetest.Golden(t, &storedRounds{}, &socketRange{},

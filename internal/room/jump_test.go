@@ -61,10 +61,10 @@ func TestJump_PlayClockWaitsForMembers(t *testing.T) {
 			h.finishMessage(w)
 		})
 
-		for startTerm, want := range map[uint64]attendance{0: present, 5: awaited} {
-			r.startedAt(startTerm, r.Copy()).home(func(_ *shard.Worker, h *Entity) {
+		for historyTerm, want := range map[uint64]attendance{0: present, 5: awaited} {
+			r.startedAt(historyTerm, r.Copy()).home(func(_ *shard.Worker, h *Entity) {
 				if got := h.members.byName["bob"].attendance; got != want {
-					t.Errorf("with the start term %d, Bob's attendance = %d, want %d", startTerm, got, want)
+					t.Errorf("with the start term %d, Bob's attendance = %d, want %d", historyTerm, got, want)
 				}
 			})
 		}

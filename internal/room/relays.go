@@ -323,7 +323,7 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 
 func (r *Entity) relayMessageBuilder() stream.Source {
 	t, partition := r.deps.Replica.Router.Table(), shard.PartitionOf(r.Key)
-	return stream.Source{Topic: r.topic, Term: t.PartitionTerm[partition], StartTerm: t.Assignments[partition].HistoryTerm()}
+	return stream.Source{Topic: r.topic, Term: t.PartitionTerm[partition], HistoryTerm: t.Assignments[partition].HistoryTerm()}
 }
 
 // relayMessageBuilderAfterFlush returns the builder of the next message to a relay. It first sends the queued requests to attach sockets to

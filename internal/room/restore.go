@@ -103,7 +103,7 @@ func (r *Entity) restoreMembers(sections state.Sections) (marked []*member) {
 	r.members.resetPerMessageState(nil)
 	list := make([]*member, 0, len(sections))
 	// The nodes stay in their order, because the records on the copies refer to their indexes.
-	r.members.nodes, r.members.startTerm = parseNodes(sections[state.GatewaysSection])
+	r.members.nodes, r.members.historyTerm = parseNodes(sections[state.GatewaysSection])
 
 	for name, b := range sched.Range(sections) {
 		if player, ok := strings.CutPrefix(name, state.MemberPrefix); ok {
@@ -131,7 +131,7 @@ func (r *Entity) restoreMembers(sections state.Sections) (marked []*member) {
 	}
 
 	if len(marked) > 0 {
-		r.members.startTerm-- // the stream has not jumped for that start
+		r.members.historyTerm-- // the stream has not jumped for that start
 	}
 	return marked
 }
@@ -177,20 +177,15 @@ func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeI
 	return hasLostSockets
 }
 
-// startTerm also counts a start from a replica that has fallen behind.
-func (r *Entity) startTerm() uint64 {
-	return r.deps.Replica.Router.Table().Assignments[shard.PartitionOf(r.Key)].HistoryTerm()
-}
-
 // jumpAfterStart makes the stream jump if the room's partition has started from the store since the room last ran. The relays close the
 // members' sockets, and the play clock waits until they have resumed and got the room's state.
 func (r *Entity) jumpAfterStart(w *shard.Worker) {
 	hasHadMembers := len(r.members.nodes) > 0
-	if !hasHadMembers || r.members.startTerm == r.startTerm() {
+	if !hasHadMembers || r.members.historyTerm == r.HistoryTerm() {
 		return
 	}
 
-	r.stream.Jump(&r.local.Change, r.members.startTerm, r.startTerm())
+	r.stream.Jump(&r.local.Change, r.members.historyTerm, r.HistoryTerm())
 	r.putGatewaysSection()
 	for _, m := range r.members.order {
 		if m != nil && m.isAttached {

@@ -83,9 +83,9 @@ type roster struct {
 	lastSeq          uint64                    // the largest member.seq so far
 	awaited          int                       // the number of members whose attendance is awaited
 	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
-	nodes     []envelope.NodeID
-	startTerm uint64 // the partition's StartTerm when the room last ran with these nodes; see jumpAfterStart
-	size      int    // bytes of the members' states
+	nodes       []envelope.NodeID
+	historyTerm uint64 // the partition's HistoryTerm when the room last ran with these nodes; see jumpAfterStart
+	size        int    // bytes of the members' states
 
 	groups smallmap.Map[string, *memberGroup] // the non-empty groups
 

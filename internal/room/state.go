@@ -30,7 +30,7 @@ func (r *Entity) putMemberSection(m *member) {
 }
 
 func (r *Entity) putGatewaysSection() {
-	r.members.startTerm = r.startTerm()
+	r.members.historyTerm = r.HistoryTerm()
 	r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
 	r.local.Change.Put(state.GatewaysSection, r.local.Scratch)
 }
@@ -60,14 +60,14 @@ func (r *roster) appendEncodedNodes(b []byte) []byte {
 	for _, n := range r.nodes {
 		b = wire.AppendUint(wire.AppendStr(b, n.Name), n.Boot)
 	}
-	if r.startTerm != 0 {
-		b = wire.AppendUint(b, r.startTerm)
+	if r.historyTerm != 0 {
+		b = wire.AppendUint(b, r.historyTerm)
 	}
 	return b
 }
 
-// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry. startTerm is 0 in a record of 0.4.0.
-func parseNodes(b []byte) (nodes []envelope.NodeID, startTerm uint64) {
+// parseNodes reads what appendEncodedNodes wrote, up to the first corrupt entry. historyTerm is 0 in a record of 0.4.0.
+func parseNodes(b []byte) (nodes []envelope.NodeID, historyTerm uint64) {
 	for c := wire.NewCursor(b); len(c.Rest()) > 0; {
 		if term, isLast := c.Uint(); isLast {
 			return nodes, term

@@ -159,7 +159,7 @@ var mutants = []mutant{
 		name:    "stream-reuses-offsets",
 		promise: "reach a connected member",
 		file:    "internal/room/restore.go",
-		old:     "r.stream.Jump(&r.local.Change, r.members.startTerm, r.startTerm())",
+		old:     "r.stream.Jump(&r.local.Change, r.members.historyTerm, r.HistoryTerm())",
 		new:     "",
 		folder:  "test/sim",
 		tests:   "TestSimStartFromStore_ReusedOffsetIsNoDuplicate",

@@ -87,11 +87,11 @@ func encodeTable(t *shard.Table) []byte {
 			put(index[replica.Member], uint64(replica.Role), uint64(boolToInt(replica.Cold)), replica.HeldUntil)
 		}
 	}
-	s.putDiskRules(t)
+	s.putOptionalFields(t)
 	return envelope.Marshal(&s)
 }
 
-func (s *storedTable) putDiskRules(t *shard.Table) {
+func (s *storedTable) putOptionalFields(t *shard.Table) {
 	var twoDisks shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
 		a := &t.Assignments[p]
@@ -110,7 +110,7 @@ func (s *storedTable) putDiskRules(t *shard.Table) {
 	}
 }
 
-func (s *storedTable) readDiskRules(t *shard.Table) (ok bool) {
+func (s *storedTable) readOptionalFields(t *shard.Table) (ok bool) {
 	var twoDisks shard.PartitionSet
 	copy(twoDisks[:], s.TwoDisks)
 	for p := range twoDisks.All {
@@ -174,7 +174,7 @@ func decodeTable(b []byte) (*shard.Table, error) {
 			return nil, fmt.Errorf("%w: partition %d", errMalformedTable, p)
 		}
 	}
-	if !s.readDiskRules(t) {
+	if !s.readOptionalFields(t) {
 		return nil, fmt.Errorf("%w: the partitions without enough holders", errMalformedTable)
 	}
 	return t.Seal(), nil

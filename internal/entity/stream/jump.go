@@ -17,8 +17,8 @@ const (
 )
 
 // Jump moves the stream beyond every offset that it can have used, and clears the history. Call it before the stream is used after a start
-// from the store, which may be missing pushes that clients have seen. from is the partition's StartTerm when the stream was last used, and
-// to is the current one.
+// from the store, which may be missing pushes that clients have seen. from is the partition's HistoryTerm when the stream was last used,
+// and to is the current one.
 //
 // After a restore from a backup, terms repeat. Then only the random part of the distance separates the new offsets from the old ones.
 func (s *Stream) Jump(c Change, from, to uint64) {

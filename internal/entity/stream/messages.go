@@ -13,39 +13,39 @@ import (
 type Source struct {
 	Topic string
 	Term  uint64 // of the room's owner. A relay obeys the owner with the largest term
-	// StartTerm is that of the room's partition, or 0 from 0.5.0. What a relay has from an owner with an older Term belongs to another
+	// HistoryTerm is that of the room's partition, or 0 from 0.5.0. What a relay has from an owner with an older Term belongs to another
 	// history.
-	StartTerm uint64
+	HistoryTerm uint64
 }
 
 // SourceOf returns the source of a message to a relay.
 func SourceOf(e *envelope.Envelope) Source {
-	return Source{Topic: e.Topic, Term: e.Term, StartTerm: e.FromTerm}
+	return Source{Topic: e.Topic, Term: e.Term, HistoryTerm: e.FromTerm}
 }
 
 // Push carries the PUSH frame with this offset.
 func (s Source) Push(offset uint64, frame []byte) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, Offset: offset, Payload: frame}
+	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm, Offset: offset, Payload: frame}
 }
 
 // Announce carries a PUSH frame outside the stream, for all members except one. See also SetClass and SetReceivers.
 func (s Source) Announce(frame []byte, except string) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, From: except, Payload: frame}
+	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm, From: except, Payload: frame}
 }
 
 // Position announces the stream's offset. A relay that is behind sends Resend.
 func (s Source) Position(offset uint64) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Position, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, Offset: offset}
+	return envelope.Envelope{Kind: envelope.Position, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm, Offset: offset}
 }
 
 // Skip says that the pushes up to offset cannot be resent. The stream continues after it.
 func (s Source) Skip(offset uint64) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Skip, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, Offset: offset}
+	return envelope.Envelope{Kind: envelope.Skip, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm, Offset: offset}
 }
 
 // Attach gives the frames in replay to a member's socket, and then the stream after offset. flags may have FlagHold and FlagMissed.
 func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags envelope.Flags) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Attach, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm,
+	return envelope.Envelope{Kind: envelope.Attach, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm,
 		From: member, Conn: conn, Offset: offset, Payload: replay, Flags: flags}
 }
 
@@ -57,7 +57,8 @@ func (s Source) AttachAll(node envelope.NodeID, conns map[string]uint64, offset 
 
 // Detach ends the stream to a member's socket.
 func (s Source) Detach(member string, node envelope.NodeID, conn uint64) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Detach, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, From: member, Node: node, Conn: conn}
+	return envelope.Envelope{Kind: envelope.Detach, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm,
+		From: member, Node: node, Conn: conn}
 }
 
 // RollCall carries one page of the room's member list to a node.
@@ -65,7 +66,7 @@ func (s Source) RollCall(node envelope.NodeID, page *RollCall) *envelope.Envelop
 	e := envelope.Pack("", page)
 	e.Topic = s.Topic
 	e.Term = s.Term
-	e.FromTerm = s.StartTerm
+	e.FromTerm = s.HistoryTerm
 	e.Node = node
 	return e
 }
@@ -129,12 +130,12 @@ func (*SocketsClosed) Kind() envelope.Kind { return envelope.SocketsClosed }
 
 // AskReceipt asks a relay which of the room's numbered messages it has received. last is the Ref of the latest one.
 func (s Source) AskReceipt(last uint64) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.AskReceipt, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, Ref: last}
+	return envelope.Envelope{Kind: envelope.AskReceipt, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm, Ref: last}
 }
 
 // Repair asks a relay to get the topic's state from a member's entity, and to insert it into the member's stream.
 func (s Source) Repair(member string, conn uint64) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Repair, Topic: s.Topic, Term: s.Term, FromTerm: s.StartTerm, From: member, Conn: conn}
+	return envelope.Envelope{Kind: envelope.Repair, Topic: s.Topic, Term: s.Term, FromTerm: s.HistoryTerm, From: member, Conn: conn}
 }
 
 // Range is a run of consecutive numbers, including both ends. The zero value is empty.

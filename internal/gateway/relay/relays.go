@@ -170,9 +170,9 @@ func (rs *Relays) RequestResends(matches func(topic string) bool) {
 }
 
 // DropStaleTopics makes the clients of rooms that have started from the store resume. Such a room may not know their sockets any more, so
-// it cannot tell them. startTermOf returns the StartTerm of a topic's partition.
-func (rs *Relays) DropStaleTopics(startTermOf func(topic string) uint64) {
-	rs.visitTopics(func(r *relayWorker, rl *topicRelay) { r.dropTopicIfStale(rl, startTermOf(rl.topic)) })
+// it cannot tell them. historyTermOf returns the HistoryTerm of a topic's partition.
+func (rs *Relays) DropStaleTopics(historyTermOf func(topic string) uint64) {
+	rs.visitTopics(func(r *relayWorker, rl *topicRelay) { r.dropTopicIfStale(rl, historyTermOf(rl.topic)) })
 }
 
 // EachTopic calls f for each topic and the connections that get it, on the relays' goroutines. It does not wait; see AfterQueued.

@@ -67,10 +67,10 @@ func TestRelay_RequestsMissingMembers(t *testing.T) {
 
 // The store has lost the room with its members. A new room of that topic reaches Ann's offset.
 func TestRelay_DropsTopicOfEarlierStart(t *testing.T) {
-	source := stream.Source{Topic: topic, Term: 9, StartTerm: 8}
+	source := stream.Source{Topic: topic, Term: 9, HistoryTerm: 8}
 	for name, hear := range map[string]func(*Relays){
 		"from a push":    func(*Relays) {},
-		"from the table": func(rs *Relays) { rs.DropStaleTopics(func(string) uint64 { return source.StartTerm }) },
+		"from the table": func(rs *Relays) { rs.DropStaleTopics(func(string) uint64 { return source.HistoryTerm }) },
 	} {
 		relayed(t, func(t *testing.T, batch *gate) {
 			ann := batch.attach("ann", 1, 4)

@@ -225,8 +225,8 @@ func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
 
 // dropTopicIfStale closes the sockets of a topic whose room has started from the store since the relay last heard of it. A room that the
 // store has lost altogether does not jump, but numbers its pushes from 1 again.
-func (r *relayWorker) dropTopicIfStale(rl *topicRelay, startTerm uint64) {
-	if rl.term >= startTerm {
+func (r *relayWorker) dropTopicIfStale(rl *topicRelay, historyTerm uint64) {
+	if rl.term >= historyTerm {
 		return
 	}
 

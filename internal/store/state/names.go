@@ -43,7 +43,7 @@ const (
 	RoomPartSection        = "g"   // the snapshot of the room part
 	EntryPrefix            = "k/"  // + table, NUL, key: an entry of a table or board
 	MemberPrefix           = "m/"  // + player: a member
-	GatewaysSection        = "n"   // the nodes of members' sockets, to which members refer by index; then the StartTerm
+	GatewaysSection        = "n"   // the nodes of members' sockets, to which members refer by index; then the HistoryTerm
 	RemovalPrefix          = "rm/" // + player: an unconfirmed removal
 	StandingPrefix         = "x/"  // written by 0.1, and deleted on restore
 	LastStandingSection    = "x"   // the version of the standing that the room last published
