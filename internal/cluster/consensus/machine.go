@@ -427,7 +427,7 @@ func (e *electionState) backoff(member shard.MemberID) time.Duration {
 // applies the entry, and Raft tells it that only through a leader. If just a learner had heard it from the last leader, the new voters
 // would wait for a majority of the old ones, while the learner reported that there is nothing to recover.
 func (m *Machine) learnCommitIfLeaderless() {
-	if m.leaderID() != 0 {
+	if m.leaderID() != 0 || m.log.node.HasReady() {
 		return
 	}
 	for _, p := range m.linkedPeers() {

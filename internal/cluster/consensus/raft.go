@@ -192,8 +192,8 @@ func (l *raftLog) lastApplied() entryID {
 	return entryID{index: l.applied, term: term}
 }
 
-// learnCommit commits the log up to an entry that another member has committed, if it has that entry. Raft must have no leader and no
-// pending output. The library takes a commit index only from a leader, so the member passes for one during a heartbeat.
+// learnCommit commits the log up to an entry that another member has committed, if it has that entry. Raft must have no leader, and its
+// storage all entries. The library takes a commit index only from a leader, so the member passes for one during a heartbeat.
 func (l *raftLog) learnCommit(from shard.MemberID, committed entryID) {
 	status := l.node.BasicStatus()
 	if term, err := l.storage.Term(committed.index); err != nil || term != committed.term || committed.index <= status.GetCommit() {
