@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -38,7 +39,7 @@ const (
 
 // stateTopic returns the topic whose state the call requests, or "".
 func (c *clientCall) stateTopic() string {
-	if c.origin == forState {
+	if membership.IsStateRef(c.Ref) { // its origin changes if it is parked
 		return string(c.Topic)
 	}
 	return ""
@@ -426,7 +427,7 @@ func (p *Entity) replyAtOnce(c *clientCall, a *part.Reply) {
 	case c.Ref == 0 && a.Code != protocol.CodeOK:
 		p.ReportCastAnswer(string(c.Topic), p.local.eventNames.intern(c.Event), a)
 	case c.Ref == 0 || isCastRef(c.Ref) || p.session == nil:
-	case a.Code == protocol.CodeOK && c.origin != forState && p.tryFastReadReply(c.Ref, a.Payload):
+	case a.Code == protocol.CodeOK && !membership.IsStateRef(c.Ref) && p.tryFastReadReply(c.Ref, a.Payload):
 	default:
 		p.sendAndCacheReply(&openCall{ref: c.Ref, fingerprint: fingerprintOf(&c.Call), stateTopic: c.stateTopic()}, a, false)
 	}

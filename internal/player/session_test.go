@@ -351,6 +351,24 @@ func TestResume_WaitsForSlowRoom(t *testing.T) {
 	}
 }
 
+// A part that ends with its room first asks whether that room still exists. The join waits meanwhile, and stays a request for the state.
+func TestResume_ParkedRejoinBringsState(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		w := r.hello(1, "")
+		r.joinRoom(1, 1, w.Session, "watch:a")
+		r.entity(func(_ *shard.Worker, p *Entity) { p.findPart("watch:a").EndsWithRoom = true })
+		r.resume(2, w.Session, nil)
+
+		for _, request := range r.routedOfKind(envelope.Call) {
+			r.Post(request.Reply(part.Reply{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Standing{})}))
+		}
+		isState := func(p wire.Push) bool { return string(p.Event) == stateEvent }
+		if h := r.conn(2); !slices.ContainsFunc(h.pushes, isState) {
+			t.Errorf("client output = %+v, want a state", h)
+		}
+	})
+}
+
 func TestSession_OutlivesSocketByTTL(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")

@@ -115,9 +115,12 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 		return
 	}
 
+	wasMember := p.session.isMemberOf(m.Topic) // otherwise its part has left when the room was found to have lost it
 	p.removeMembership(w.Now(), m.Topic)
 	p.cancelStateRequests(m.Topic)
-	p.notifyPartOfLeave(w, m.Topic)
+	if wasMember {
+		p.notifyPartOfLeave(w, m.Topic)
+	}
 	if m.Reason != "" {
 		p.session.closedRooms.add(&p.local.Change, m.Topic, m.FinalPushes)
 		p.pushMembershipEnd(m.Topic, m.Reason)
