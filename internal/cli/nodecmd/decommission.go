@@ -135,7 +135,11 @@ A node that can be reached cannot be forgotten. It needs a majority of the voter
 		if !*isSure && !confirmLoss(ctx, e, loss) {
 			return cmdkit.ProblemError(errors.New("nothing was changed: answer yes in a terminal, or add --yes"))
 		}
-		return admin.ForgetNode.Call(ctx, a, args[0])
+		if err := admin.ForgetNode.Call(ctx, a, args[0]); err != nil || o.Format == "json" {
+			return err
+		}
+		_, err = fmt.Fprintf(e.Stdout, "%s is no longer a member; gamed check shows what is left to do\n", cmdkit.Printable(args[0]))
+		return err
 	})
 	return cmd
 }
