@@ -16,7 +16,7 @@ import (
 
 // The store may have more sessions than fit into memory, for example after an attack on larger nodes. So a start from the store loads only
 // some of the entities that merely wait for a client. The others get an alarm. Any message loads them earlier, such as a client's resume.
-// Contestants come before them, and entities with work are always loaded: interrupted transfers and running rooms. See docs/adr/0198.
+// Entities with other work are always loaded: interrupted transfers, running rooms and contestants. See docs/adr/0198.
 
 const (
 	// A start loads waiting entities up to this fraction of the memory limit. The copies of other nodes' partitions come on top.
@@ -41,12 +41,14 @@ type postponer struct {
 func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
 	opt := &p.core.opt
 	_, isPlayer := envelope.PlayerOf(key)
-	isWaiting := isPlayer && player.OnlyAwaitsClient(s, opt.Games) || !isPlayer && room.OnlyAwaitsMembers(s)
-	isContestant := isPlayer && !isWaiting && player.HasSession(s)
-	if entity.HasWork(s) || !isWaiting && !isContestant {
+	isWaiting, followsRoom := room.OnlyAwaitsMembers(s), false
+	if isPlayer {
+		isWaiting, followsRoom = player.OnlyAwaitsClient(s, opt.Games)
+	}
+	if !isWaiting || entity.HasWork(s) {
 		return 0
 	}
-	if isContestant && opt.Memory.Level() < budget.Critical { // beyond that the node might not survive: anybody can join a show
+	if followsRoom && opt.Memory.Level() < budget.Critical { // not beyond, because anybody can join a show that nobody has opened
 		return 0
 	}
 

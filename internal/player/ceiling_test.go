@@ -245,15 +245,15 @@ func TestOnlyAwaitsClient_DependsOnMemberships(t *testing.T) {
 		topics []string
 		want   bool
 	}{
-		"a contestant":        {topics: []string{"show:a"}},
+		"a member of a show":  {topics: []string{"show:a"}},
 		"a former contestant": {topics: []string{"chat:a"}, want: true},
 	} {
 		stored := state.Sections{state.SessionSection: (&session{id: "session", topics: c.topics}).appendEncoded(nil)}
 		if c.want {
 			stored[state.PlayerPartPrefix+"show:a"] = part.EmptyMap
 		}
-		if got := OnlyAwaitsClient(stored, games); got != c.want {
-			t.Errorf("%s: OnlyAwaitsClient = %v, want %v", name, got, c.want)
+		if isWaiting, followsRoom := OnlyAwaitsClient(stored, games); !isWaiting || followsRoom == c.want {
+			t.Errorf("%s: OnlyAwaitsClient = %v, %v; want true, %v", name, isWaiting, followsRoom, !c.want)
 		}
 	}
 }

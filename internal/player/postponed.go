@@ -10,14 +10,14 @@ import (
 )
 
 // OnlyAwaitsClient reports whether a stored player has a session, and no room needs it in memory. A contestant is needed: a room's tallies
-// and queries reach only players in memory.
-func OnlyAwaitsClient(s state.Sections, games map[string]*part.Game) bool {
+// and queries reach only players in memory. followsRoom means that the player is in a show, but has no stake in it yet.
+func OnlyAwaitsClient(s state.Sections, games map[string]*part.Game) (isWaiting, followsRoom bool) {
 	session, _, hasSession := parseSession(s[state.SessionSection])
 	if !hasSession || s.HasPrefix(state.TallyPrefix) || IsNeededByRoom(s, games) {
-		return false
+		return false, false
 	}
 
-	return !slices.ContainsFunc(session.topics, func(topic string) bool {
+	return true, slices.ContainsFunc(session.topics, func(topic string) bool {
 		name, id, _ := protocol.SplitTopic(topic)
 		g := games[name]
 		return g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom

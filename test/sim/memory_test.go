@@ -230,7 +230,7 @@ func TestSimStart_PostponesSessionsWhileMemoryIsShort(t *testing.T) {
 }
 
 // Anybody can be a member of a show that nobody has opened. So its members come first, but not whatever it takes.
-func TestSimStart_LoadsContestantsWhileTheyFit(t *testing.T) {
+func TestSimStart_LoadsMembersOfShowWhileTheyFit(t *testing.T) {
 	const fans = 20
 	for leakedPercent, want := range map[int]int{25: fans, 60: 0} {
 		seeds(t, 1, 5, func(w *world) {
@@ -250,7 +250,7 @@ func TestSimStart_LoadsContestantsWhileTheyFit(t *testing.T) {
 			w.startDeadNodes()
 			w.run(time.Minute, nil)
 			if loaded := w.countPlayersInMemory(); loaded != want {
-				w.fail("%d contestants are in memory after a leak of %d %%, want %d", loaded, leakedPercent, want)
+				w.fail("%d members are in memory after a leak of %d %%, want %d", loaded, leakedPercent, want)
 			}
 		})
 	}
