@@ -21,6 +21,8 @@ import (
 const (
 	// A start loads waiting entities up to this fraction of the memory limit. The copies of other nodes' partitions come on top.
 	waitingShare = 16
+	// The members of a show may fill twice as much. They need a bound too, because anybody can join a show that nobody has opened.
+	followerShare = 8
 	// Postponed sessions end at a rate of this fraction of the limit per second, because each loads its rooms to leave them.
 	expiryShare = 512
 	// A postponed room is loaded this long after the sessions before it have ended. It then finds the members that have no session at all.
@@ -48,9 +50,6 @@ func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
 	if !isWaiting || entity.HasWork(s) {
 		return 0
 	}
-	if followsRoom && opt.Memory.Level() < budget.Critical { // not beyond, because anybody can join a show that nobody has opened
-		return 0
-	}
 
 	now := time.Now()
 	if now.Sub(p.lastAt) >= startGap {
@@ -62,8 +61,7 @@ func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
 	expiresAt := opt.Clock.Of(now).Add(opt.SessionTTL + timing.DisplacedGrace + p.backlog)
 	alarm := replica.NewAlarm(expiresAt, false)
 	timer := entity.AlarmOf(s)
-	hasRoom := p.loadedBytes < opt.Memory.Share(waitingShare) && opt.Memory.Level() == budget.Ample
-	if hasRoom || timer != 0 && timer < alarm {
+	if p.hasRoom(followsRoom) || timer != 0 && timer < alarm {
 		p.loadedBytes += player.StoredBytes(s)
 		return 0
 	}
@@ -77,6 +75,15 @@ func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
 		return min(alarm, timer)
 	}
 	return alarm
+}
+
+// hasRoom goes by estimates too, because no measurement shows the postponed rooms that a session loads when it ends.
+func (p *postponer) hasRoom(followsRoom bool) bool {
+	memory := p.core.opt.Memory
+	if followsRoom {
+		return p.loadedBytes < memory.Share(followerShare) && memory.Level() < budget.Critical
+	}
+	return p.loadedBytes < memory.Share(waitingShare) && memory.Level() == budget.Ample
 }
 
 // buildStoredEntity implements replica.StoreWriterOptions.Build. While memory is tight, a player drops its history at once.
