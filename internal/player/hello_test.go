@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/shard"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -59,6 +60,17 @@ func TestHello_LastSession(t *testing.T) {
 		}
 		wantN(t, r.call(2, 7, "solo:", "add", nil), 2) // the ref of a read-only call can be reused
 		wantCode(t, r.call(2, 1, "solo:", "push", nil), protocol.CodeConflict)
+	})
+}
+
+// The gateway repeats a HELLO whose WELCOME is on its way, and a table has left that gateway out for a moment.
+func TestHello_RepeatAfterFalseDeathKeepsSession(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		first := r.helloWith(1, "", wire.Hello{}).welcome
+		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far }) })
+		if again := r.helloWith(1, "", wire.Hello{}).welcome; again == nil || again.Session != first.Session {
+			t.Errorf("the second WELCOME = %+v, want the session %s of the first", again, first.Session)
+		}
 	})
 }
 

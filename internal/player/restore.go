@@ -186,6 +186,7 @@ func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	p.beginMessage()
 	if hasLostSocket {
 		s.isDisplaced = true
+		s.lostConn = s.conn
 		p.markDisconnected(w)
 	}
 

@@ -41,6 +41,7 @@ type session struct {
 	id              string // in hex: 8 random bytes, then the login's time with a checksum
 	node            envelope.NodeID
 	conn            uint64 // the number of the connection on node; 0: the client has no socket
+	lostConn        uint64 // what conn was until a table declared node dead; 0 while there is a socket. It is not replicated
 	isText          bool   // the client speaks JSON or words
 	isGatewayInPlay bool   // the gateway of conn was told that the player is in active play
 	role            string
@@ -136,7 +137,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		s.conn = 0
 	}
 
-	if !isResume && !isRepeat {
+	isNewLogin := !isResume && !isRepeat && !p.isFromLostSocket(e)
+	if isNewLogin {
 		id := p.nextSessionID(w, e)
 		if s != nil {
 			p.endSession(w, part.DownEnded)
@@ -153,6 +155,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	wasText := s.isText
 	s.node = p.gatewayOf(e)
 	s.conn = e.Conn
+	s.lostConn = 0
 	s.isText = e.Flags.Has(envelope.FlagText)
 	s.role = e.Role
 	s.identity = e.Identity()
@@ -187,7 +190,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	if !isResume {
 		p.repeatUnseenEndings(e.Session, h.Seen)
 		p.sendWelcome(w, false)
-		if !isRepeat {
+		if isNewLogin {
 			p.notifyPartsOfSession(w, true)
 			p.roomChecks.RequestPass(roomchecks.LoginPass)
 		}

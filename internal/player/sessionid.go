@@ -99,6 +99,13 @@ func (p *Entity) isReceivedBefore(now time.Time, hello *envelope.Envelope, login
 	return !isInFuture && hello.Received != 0 && hello.Received+maxClockSkewMS <= loginMS
 }
 
+// isFromLostSocket reports whether a HELLO is the one that has begun the session, although a table has since declared its gateway dead. The
+// gateway repeats it until WELCOME comes. A second session would replace the one of the first WELCOME, and lock the client out.
+func (p *Entity) isFromLostSocket(hello *envelope.Envelope) bool {
+	s := p.session
+	return s != nil && s.lostConn == hello.Conn && s.node == p.gatewayOf(hello)
+}
+
 // mayPrecedeLogin reports whether a HELLO is a new login whose timestamp is not after the session's. Within maxClockSkewMS that proves
 // nothing. But a client whose connection has broken logs in again so soon, and its first HELLO may then arrive last.
 //
