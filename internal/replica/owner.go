@@ -23,6 +23,7 @@ type ownerState struct {
 	flushUpTo        store.Version // a flush is in progress until the store has this version
 	evictionWaitsFor store.Version // the last change of an entity that must be persisted before eviction
 	followers        []*follower
+	lastReport       catchUpReport
 	renewed          map[string]store.Version // the versions that entities had before renewVersion
 	loneSince        time.Time                // since when the partition needs two disks, and has one; zero: it has enough
 
@@ -53,6 +54,13 @@ const (
 	reported                       // the next table may name it as a copy
 	fullCopy
 )
+
+// catchUpReport says that a node has caught up in a term of the partition. It cannot be taken back: a table that the owner has not seen
+// may have named that node as a copy. So the owner waits for it until the term ends.
+type catchUpReport struct {
+	node envelope.NodeID
+	term uint64
+}
 
 // follower is another replica, as the owner sees it: a copy, or a node that is catching up.
 type follower struct {
@@ -132,7 +140,12 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	}
 
 	for _, node := range t.NodesWithRole(shard.Filling, p.number) {
-		p.addFollower(node, filling)
+		if o.lastReport == (catchUpReport{node: node, term: p.assignment.Term}) { // this node has been cut off since
+			p.addFollower(node, reported)
+			p.setNewReplicaCaughtUp(true)
+		} else {
+			p.addFollower(node, filling)
+		}
 	}
 	p.releaseCommittedMessages()
 }
@@ -170,7 +183,8 @@ func (p *partition) becomeOwner(isCutOff bool) {
 
 	o := p.owner
 	p.lastPosition++
-	*o = ownerState{term: p.assignment.OwnerTerm, firstPosition: p.lastPosition, isCutOff: isCutOff, waiting: o.waiting}
+	*o = ownerState{term: p.assignment.OwnerTerm, firstPosition: p.lastPosition, isCutOff: isCutOff, waiting: o.waiting,
+		lastReport: o.lastReport}
 	p.resetWriteProgress()
 
 	for _, r := range sched.Range(p.records) {
@@ -476,6 +490,7 @@ func (p *partition) promoteFillingFollower(f *follower) {
 	if f.status == awaited && f.confirmed.memory >= f.promoteAt && isOnDisk {
 		f.status = reported
 		f.listedKeys = 0
+		p.owner.lastReport = catchUpReport{node: f.node, term: p.assignment.Term}
 		p.setNewReplicaCaughtUp(true)
 	}
 }

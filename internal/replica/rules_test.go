@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/base/budget"
 	"gamed/internal/envelope"
+	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/tier"
 )
@@ -166,6 +167,27 @@ func catchingUp() (w *partWorld, owner, next *partNode) {
 	next.install(table)
 	owner.install(table)
 	return w, owner, next
+}
+
+// Rule 4: the owner has reported a node, and is cut off for a moment. The majority may have named that node as a copy meanwhile.
+func TestCatchUp_ReportOutlastsCutOff(t *testing.T) {
+	w, owner, next := catchingUp()
+	copy := w.nodes[w.seats.copies[0]]
+	w.feed(owner, next)
+	agreed := owner.ps.Table()
+	owner.ps.Install(agreed.CutOff([]shard.NodeID{owner.id}))
+	owner.ps.Install(agreed)
+
+	copy.install(len(w.tables) - 1)
+	w.send(owner, 2)
+	w.feed(owner, copy)
+	if _, isOpen := w.open[2]; !isOpen {
+		t.Error("the command was acknowledged without the reported node")
+	}
+	w.feed(owner, next)
+	if _, isOpen := w.open[2]; isOpen {
+		t.Error("the command was not acknowledged after both nodes had it")
+	}
 }
 
 func TestCatchUp_FreesItsQueues(t *testing.T) {
