@@ -24,7 +24,7 @@ const (
 	// The members of a show may fill twice as much. They need a bound too, because anybody can join a show that nobody has opened.
 	followerShare = 8
 	// Postponed sessions end at a rate of this fraction of the limit per second, because each loads its rooms to leave them.
-	expiryShare = 512
+	expiryShare = 256
 	// A postponed room is loaded this long after the sessions before it have ended. It then finds the members that have no session at all.
 	postponedRoomDelay = 10 * time.Minute
 	// startGap is the time without a waiting entity after which the next one belongs to another start.

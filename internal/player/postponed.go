@@ -24,11 +24,14 @@ func OnlyAwaitsClient(s state.Sections, games map[string]*part.Game) (isWaiting,
 	})
 }
 
+// leftRoomBytes is what it takes to load a room and leave it, with the messages and store writes. All restored sessions may end at once.
+const leftRoomBytes = 12 << 10
+
 // StoredBytes estimates how much memory a stored entity takes once it is loaded. For a player that includes the rooms of its session.
 func StoredBytes(s state.Sections) int {
 	bytes := playerBytes + s.Footprint()
 	if session, _, ok := parseSession(s[state.SessionSection]); ok {
-		bytes += (membershipBytes + touchBytes) * len(session.topics)
+		bytes += leftRoomBytes * len(session.topics)
 	}
 	return bytes
 }
