@@ -141,6 +141,32 @@ func TestRecovery(t *testing.T) {
 	}
 }
 
+// The recovered cluster loses its majority too, before one survivor has its first table. That survivor may have the only state.
+func TestRecovery_TwiceKeepsSlowSurvivor(t *testing.T) {
+	w := newWorld(t, Config{Store: store.InMemory})
+	nodes := w.form("", "", "", "", "")
+	w.within(time.Minute, "five voters", func() bool { return len(nodes[0].table.Voters()) == 5 && w.isSettled() })
+	replace := func(lost ...*node) (blank []*node) {
+		w.kill(lost...)
+		for _, n := range lost {
+			blank = append(blank, w.start(n.cfg.Self.Name, "", nil))
+		}
+		return blank
+	}
+
+	slow, member := nodes[1], nodes[1].member
+	slow.dropsMessage = func() bool { return true }
+	blank := replace(nodes[2:]...)
+	w.within(5*time.Second, "the first recovery", func() bool { return blank[0].table.Parent == slow.table.Cluster })
+	replace(nodes[0], blank[1], blank[2])
+	slow.dropsMessage = nil
+
+	w.within(10*time.Second, "the second recovery", w.serves)
+	if slow.member != member {
+		t.Error("the slow survivor has dropped its state")
+	}
+}
+
 // A survivor gets the report of the recovered cluster before its first Raft message. Its own links have not changed for a long time.
 func TestRecovery_SurvivorKeepsItsState(t *testing.T) {
 	w := newWorld(t, Config{Store: store.InMemory})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"gamed/internal/base/sched"
 	"gamed/internal/shard"
@@ -24,6 +25,7 @@ const (
 	clusterSearchTime = 3 * time.Second        // how long a node looks for its cluster before it continues alone
 	wrongClusterGrace = 3 * time.Second        // how long a node must have seen a larger cluster before it exits
 	recoverRequestTTL = time.Minute            // how long an operator's recovery request is valid
+	adoptionInterval  = time.Second            // see adoptSurvivorsWithoutQuorum
 )
 
 // joinState is what a node needs on its way into a cluster.
@@ -35,6 +37,7 @@ type joinState struct {
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
 	successorSeenAt   time.Duration   // since when it sees a working cluster that was recovered from its own; 0: it does not
 	adoptedAt         time.Duration   // when that cluster last sent it a Raft message
+	adoptionSentAt    time.Duration   // when it last sent its table to the members that are still in the parent cluster
 	recoverUntil      time.Duration   // when the operator's recovery request expires
 
 	strangers           []stranger    // nodes of other clusters that gossip has rejected
@@ -132,6 +135,21 @@ func (m *Machine) findOrCreateRaftLog(message *Message) *raftLog {
 	must(err)
 	m.joining = log
 	return log
+}
+
+// adoptSurvivorsWithoutQuorum sends the table to the members that have not heard of the recovery of their cluster. That is the leader's
+// job. If it has died, they could not take part in the next recovery, although they may have the only state of a partition.
+func (m *Machine) adoptSurvivorsWithoutQuorum() {
+	if m.log.parent == 0 || m.now-m.join.adoptionSentAt < adoptionInterval || m.isLinkedToQuorum() {
+		return
+	}
+
+	for _, p := range m.linkedPeers() {
+		if p.report.Cluster == m.log.parent && m.log.table.Member(p.report.Member) != nil {
+			m.join.adoptionSentAt = m.now
+			m.sendRaftMessages(m.log, []*raftpb.Message{m.log.snapshotFor(p.report.Member)})
+		}
+	}
 }
 
 // shouldFoundCluster reports whether this blank node, which sees no cluster, should bootstrap one.

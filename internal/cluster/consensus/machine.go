@@ -322,6 +322,7 @@ func (m *Machine) reconcileClusterState() {
 	m.processRaftReady()
 	if m.log != nil && m.saving == nil && !m.isLeaving {
 		m.learnCommitIfLeaderless()
+		m.adoptSurvivorsWithoutQuorum()
 		m.campaignIfLeaderless()
 		m.processRaftReady()
 		m.proposeNextTable()

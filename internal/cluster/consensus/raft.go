@@ -205,6 +205,13 @@ func (l *raftLog) learnCommit(from shard.MemberID, committed entryID) {
 	_ = l.node.ForgetLeader() // never fails
 }
 
+// snapshotFor returns the message with which a leader would send a member all that is applied. That is committed, so anybody may send it.
+func (l *raftLog) snapshotFor(to shard.MemberID) *raftpb.Message {
+	snapshot, _ := l.storage.Snapshot()
+	return &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(l.self)), To: new(uint64(to)),
+		Term: new(l.node.BasicStatus().GetTerm()), Snapshot: snapshot}
+}
+
 func (l *raftLog) isJointConfig() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
 
 // hasNoPendingWork reports whether every entry is applied, and no change of voters is under way.
