@@ -12,6 +12,15 @@ var mutants = []mutant{
 		tests:   "TestOutput_WaitsForReplication",
 	},
 	{
+		name:    "cut-off-takes-a-report-back",
+		promise: "loses nothing that was acknowledged",
+		file:    "internal/replica/owner.go",
+		old:     "lastReport: o.lastReport}",
+		new:     "}",
+		folder:  "internal/replica",
+		tests:   "TestCatchUp_ReportOutlastsCutOff",
+	},
+	{
 		name:    "audit-checks-no-room",
 		promise: "reach a connected member",
 		file:    "internal/core/audit.go",
