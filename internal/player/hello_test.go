@@ -67,7 +67,9 @@ func TestHello_LastSession(t *testing.T) {
 func TestHello_RepeatAfterFalseDeathKeepsSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.helloWith(1, "", wire.Hello{}).welcome
-		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far }) })
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
+		})
 		if again := r.helloWith(1, "", wire.Hello{}).welcome; again == nil || again.Session != first.Session {
 			t.Errorf("the second WELCOME = %+v, want the session %s of the first", again, first.Session)
 		}

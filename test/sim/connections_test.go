@@ -339,7 +339,7 @@ func TestSimAudit_RepairsGap(t *testing.T) {
 	}
 }
 
-// The room's reply to a resume overtakes the news that the game has removed Ann. So her entity takes her for a member whom the room has lost.
+// The room's reply to a resume overtakes the news that the game has removed Ann. So her entity thinks that the room has lost her.
 func TestSimRemoval_EndsRejoin(t *testing.T) {
 	for name, moves := range map[string]bool{"on the same owner": false, "after a move": true} {
 		t.Run(name, func(t *testing.T) {

@@ -97,7 +97,7 @@ func TestElection_SplitVoteDoesNotRepeat(t *testing.T) {
 	}
 }
 
-// The only voter adds two more, and dies when only a learner knows that the change has ended. Without that knowledge, the two need its vote.
+// The only voter adds two more, and dies when only a learner knows that the change has ended. Until they know, the two need its vote.
 func TestElection_LearnerKnowsEndOfChange(t *testing.T) {
 	w := newWorld(t, withFiles)
 	first := w.form("")[0]
