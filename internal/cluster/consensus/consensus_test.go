@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
@@ -678,5 +681,21 @@ func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
 			term := nodes[1].table.Term
 			w.never(20*time.Second, "the table changes again", func() bool { return nodes[1].table.Term != term })
 		})
+	}
+}
+
+// A candidate has raised the term of a node that has no table yet, and has died. A node that has missed that election sends the table.
+func TestLog_TakesFirstSnapshotFromEarlierTerm(t *testing.T) {
+	const candidate = 2
+	founder := newWorld(t, withFiles).form("", "")[0]
+	full, sender := founder.Machine.log, founder.member
+	receiver := founder.table.MemberByName("n2").ID
+	empty, err := newRaftLog(full.cluster, 0, receiver, raft.NewMemoryStorage())
+	must(err)
+
+	request := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(candidate)), To: new(uint64(receiver)), Term: new(uint64(9))}
+	must(errors.Join(empty.stepMessage(candidate, marshal(request)), empty.stepMessage(sender, marshal(full.snapshotFor(receiver)))))
+	if empty.drainReady(); empty.table.Term != full.table.Term {
+		t.Errorf("the table's term = %d, want %d", empty.table.Term, full.table.Term)
 	}
 }

@@ -301,6 +301,9 @@ func (l *raftLog) stepMessage(from shard.MemberID, encoded []byte) error {
 		if t, err := decodeTable(m.GetSnapshot().GetData()); err != nil || t.Cluster != l.cluster {
 			return errMalformedMessage
 		}
+		if l.table.Term == 0 && !isCurrentTerm { // the first table is committed whoever sends it, and no leader may be left to send it again
+			m.Term = new(l.node.BasicStatus().GetTerm())
+		}
 	}
 
 	_ = l.node.Step(m) // Raft rejects responses from former members
