@@ -67,11 +67,12 @@ func TestHello_LastSession(t *testing.T) {
 func TestHello_RepeatAfterFalseDeathKeepsSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.helloWith(1, "", wire.Hello{}).welcome
+		r.joinRoom(1, 1, first.Session, "rooms:a")
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
-		if again := r.helloWith(1, "", wire.Hello{}).welcome; again == nil || again.Session != first.Session {
-			t.Errorf("the second WELCOME = %+v, want the session %s of the first", again, first.Session)
+		if h := r.helloWith(1, "", wire.Hello{}); h.welcome == nil || h.welcome.Session != first.Session || h.goaway == nil {
+			t.Errorf("client output = %+v, want the session %s of the first WELCOME, and a GOAWAY to resume its room", h, first.Session)
 		}
 	})
 }

@@ -193,6 +193,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		if isNewLogin {
 			p.notifyPartsOfSession(w, true)
 			p.roomChecks.RequestPass(roomchecks.LoginPass)
+		} else if !isRepeat && len(s.topics) > 0 { // the rooms that it had joined before WELCOME have dropped the lost socket
+			p.forceClientResume(w.Now(), s.topics[0])
 		}
 		return
 	}
