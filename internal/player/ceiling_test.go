@@ -3,6 +3,7 @@ package player
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/state"
 	"gamed/internal/testkit/entitytest"
+	"gamed/internal/wire"
 	"gamed/protocol"
 )
 
@@ -155,6 +157,46 @@ func TestGate_ExemptsRolesAndOrdinaryAddresses(t *testing.T) {
 			if got := r.countSections(state.ReplyPrefix); got != maxCachedReplies {
 				t.Errorf("role %q from %v: %d replies are cached, want all", role, address, got)
 			}
+		})
+	}
+}
+
+// pile is a player part whose calls set the size of its state. Without a size they read it.
+type pile struct {
+	part.NoHooks
+	bytes []byte
+}
+
+func (p *pile) OnCall(c *part.Context, m *part.Message) {
+	if f := m.Payload.Fields(); f.Has("size") {
+		p.bytes = make([]byte, f.Int("size"))
+		c.Changed()
+	}
+	c.Reply(part.NewMap().Int("n", int64(len(p.bytes))))
+}
+
+func (p *pile) Snapshot(dst []byte) []byte { return append(dst, p.bytes...) }
+
+func (p *pile) Restore(b []byte) error {
+	p.bytes = slices.Clone(b)
+	return nil
+}
+
+func TestOrdinaryAddress_ReadsAndShrinksLargeState(t *testing.T) {
+	const large = 500 << 10
+	for _, percent := range []uint64{75, 85, 95} {
+		runFrom(t, ordinaryAddress, "", func(t *testing.T, r *rig, _ string) {
+			r.deps.Games["pile"] = &part.Game{Name: "pile", Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &pile{} })}
+			resize := func(ref uint64, size int64) wire.Reply {
+				return r.call(1, ref, "pile:", "x", part.NewMap().Int("size", size).Payload())
+			}
+			wantN(t, resize(1, large), large)
+
+			r.useMemory(percent)
+			r.deps.Memory.SetCensus(new(budget.Census))
+			wantN(t, r.call(1, 2, "pile:", "x", nil), large)
+			wantN(t, resize(3, large/2), large/2)
+			wantCode(t, resize(4, large), protocol.CodeBusy)
 		})
 	}
 }
