@@ -240,7 +240,7 @@ func (c *crowd) takeCensus() int {
 	var census budget.Census
 	c.worker.EachEntity(func(key string, e shard.Entity) bool {
 		if p, isPlayer := e.(*player.Entity); isPlayer && p.HasHistoryToTrim(c.Now()) {
-			p.TrimHistory(c.worker.Worker)
+			c.worker.Worker.WithEntity(key, func(shard.Entity) { p.TrimHistory(c.worker.Worker) })
 		}
 		e.(interface {
 			CountMemory(*shard.Worker, *budget.Census)
