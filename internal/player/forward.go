@@ -206,6 +206,9 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Reply, isN
 		}
 	case o.forwarded.Event == joinEvent && a.Code == protocol.CodeOK:
 		a = p.letPartAmendJoinAnswer(w, pt, a)
+		if pt.Caps.AmendsView && !p.session.isMemberOf(pt.Topic) { // the room has repeated an old reply, which the part has taken for a join
+			p.notifyPartOfLeave(w, pt.Topic)
+		}
 	}
 	p.completeOpenCall(o.ref, &a, isNoted)
 }

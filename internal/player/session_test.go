@@ -351,6 +351,39 @@ func TestResume_WaitsForSlowRoom(t *testing.T) {
 	}
 }
 
+// viewer is a watcher that amends the reply to join.
+type viewer struct{ watcher }
+
+func (p *viewer) OnCall(c *part.Context, m *part.Message) {
+	if m.Event == joinEvent {
+		c.Forward()
+		return
+	}
+	p.watcher.OnCall(c, m)
+}
+
+func (p *viewer) OnView(c *part.Context, _ part.Payload) {
+	p.heard += "view;"
+	c.Changed()
+}
+
+// A retried join gets the room's cached reply, and the player has left since. The part must not believe that it is back.
+func TestJoin_OldReplyEndsWithLeave(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		viewers := part.SingleKind(part.Capabilities{AmendsView: true}, func() part.Player { return &viewer{} })
+		r.deps.Games["view"] = &part.Game{Name: "view", Player: viewers, Room: r.deps.Games["probe"].Room}
+		r.hello(1, "")
+		r.send(1, frames{}.call(1, "view:a", joinEvent, nil))
+		reply := r.routed()[0].Reply(part.Reply{Set: true, Code: protocol.CodeOK})
+		reply.Flags |= envelope.FlagLeft
+		r.Post(reply)
+
+		if got := new(part.Payload(r.call(1, 2, "view:a", "heard", nil).Payload).Fields()).Text("heard"); got != "view;left ann;" {
+			t.Errorf("the part has heard %q, want the view and then the leave", got)
+		}
+	})
+}
+
 // A part that ends with its room first asks whether that room still exists. The join waits meanwhile, and stays a request for the state.
 func TestResume_ParkedRejoinBringsState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
