@@ -44,6 +44,9 @@ func (p *Entity) forwardToRoom(w *shard.Worker, c *clientCall, topic, event stri
 	ref := c.Ref
 	s.history.add(ref, topic, event)
 	p.chargeSentBytes(topic, event, len(payload))
+	if event == leaveEvent {
+		p.endRejoin(topic)
+	}
 	if ref == 0 {
 		e := p.newRoomEnvelope(w, c, envelope.Cast, topic, event, payload)
 		if p.WouldOvertake(e.Key) {

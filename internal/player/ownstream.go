@@ -159,7 +159,7 @@ func (p *Entity) closeStraySocket(now time.Time, e *envelope.Envelope) {
 	switch s := p.session; {
 	case s == nil || s.conn == 0 && s.node == p.gatewayOf(e): // it may be the session's last socket
 		p.sendSessionUnknown(e)
-	case s.openedAtMS == 0 && s.offsetQuery.IsSet(): // the age of the session's socket is about to be known, and the gateway asks again
+	case s.openedAtMS == 0 && s.offsetQuery.IsSet(): // the age of the session's socket is about to be known, and the audit asks again
 	case p.socketOpenedAtMS(now, e) > s.openedAtMS:
 		p.sendSessionUnknown(e)
 	default:

@@ -34,7 +34,7 @@ import (
 //	open       none of these is set. Only then canTakePushes is true
 //
 // Invariants:
-//   - spectating is a subset of topics.
+//   - spectating is a subset of topics, and no topic is in rejoining too.
 //   - The own stream gets no push, and no socket gets WELCOME, while historyTerm differs from the partition's. See jumpAfterStart.
 //   - A ref that has run is in replies, or in openCalls, or at most replies.highestEvicted. So it never runs again.
 type session struct {
@@ -63,6 +63,7 @@ type session struct {
 	unsolicited      *unsolicitedPushes
 	topics           []string
 	spectating       []string // the topics in which the player is a spectator
+	rejoining        []string // topics whose rooms have lost this member. Each WELCOME names them, and joins them in the client's name
 	closedRooms      closedRooms
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
@@ -202,6 +203,9 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	if from, named := seenOffset(h.Seen, ""); named {
 		s.resume.ownOffset = from
 	}
+	for _, topic := range s.rejoining {
+		s.resume.missed = append(s.resume.missed, wire.Missed{Topic: topic, Missed: true})
+	}
 	first := maxOpenResumes.Clamp(len(s.topics))
 	s.resume.pendingRooms = len(s.topics)
 	s.resume.queuedRooms = slices.Clone(s.topics[first:])
@@ -251,6 +255,7 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Reply,
 		}
 		p.removeMembership(w.Now(), topic)
 		p.notifyPartOfLeave(w, topic)
+		p.session.rejoining = append(p.session.rejoining, topic)
 		r.missed = append(r.missed, wire.Missed{Topic: topic, Missed: true})
 	default:
 		p.sendToClient(envelope.FlagClose, wire.AppendGoaway(nil,

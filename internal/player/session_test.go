@@ -44,6 +44,9 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 	asked := r.routed()
 	for i := 0; i < len(asked); i++ {
 		s := asked[i]
+		if s.Kind != envelope.Resume {
+			continue
+		}
 		a := envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"}
 		missed, known := rooms[s.Topic]
 		switch {

@@ -194,7 +194,7 @@ func (s *session) appendEncoded(b []byte) []byte {
 	b = wire.AppendUint(b, s.startOffset)
 	b = wire.AppendUint(b, s.highestLostRef)
 	b = wire.AppendUint(b, s.attempt)
-	b = appendTopics(b, s.replicatedTopics())
+	b = appendTopics(b, append(slices.Clip(s.topics), s.rejoining...)) // the next owner finds out which rooms have lost the member
 	if s.conn == 0 {
 		b = wire.AppendInt(b, s.disconnectedAtMS)
 	}

@@ -63,6 +63,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 		return
 	}
 
+	p.endRejoin(topic)
 	if len(p.session.topics) >= maxTopics {
 		p.rememberLeftTopic(w.Now(), topic)
 		p.sendLeaveToRoom(w, topic, p.session.id)
@@ -107,7 +108,7 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, wasRerouted bool) {
 	isOfSession := p.session != nil && p.session.id == m.Session
 	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: m.WithoutFinalPushes()}))
-	if !isOfSession || !p.session.isMemberOf(m.Topic) && !p.session.isRejoining(m.Topic) {
+	if !isOfSession || !p.session.isMemberOf(m.Topic) && !slices.Contains(p.session.rejoining, m.Topic) {
 		return
 	}
 	if m.IsMove() {
@@ -140,7 +141,7 @@ func (p *Entity) pushMembershipEnd(topic string, reason part.EndReason) {
 // cancelStateRequests cancels the entity's requests for a room's state. Such a request is a join, and would undo the player's removal.
 func (p *Entity) cancelStateRequests(topic string) {
 	s := p.session
-	p.markIfRejoining(topic)
+	p.endRejoin(topic)
 	if s.resume != nil {
 		s.resume.missed = slices.DeleteFunc(s.resume.missed, func(m wire.Missed) bool { return m.Topic == topic })
 	}

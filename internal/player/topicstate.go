@@ -44,34 +44,16 @@ func (p *Entity) giveRefToCast(c *clientCall) bool {
 
 // requestTopicState requests the topic's state from the game. The reply goes to the client, see sendTopicState.
 func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
-	p.markIfRejoining(topic)
 	p.session.internalRefs++
 	join := wire.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap}
 	p.dispatchCall(w, &clientCall{Call: join, origin: forState, priority: envelope.FlagUrgent})
 }
 
-// isRejoining reports whether a room has lost its member, and the entity is joining it again in its client's name.
-func (s *session) isRejoining(topic string) bool {
-	isRequested := slices.ContainsFunc(s.openCalls, func(o openCall) bool { return o.stateTopic == topic })
-	awaitsWelcome := s.resume != nil && slices.Contains(s.resume.missed, wire.Missed{Topic: topic, Missed: true})
-	return (isRequested || awaitsWelcome) && !s.isMemberOf(topic)
-}
-
-// replicatedTopics returns the topics of which the client has been told that it is a member. The join that brings it back into one of them
-// is not replicated. So the next owner takes the player for a member, and the audit finds out if the room does not.
-func (s *session) replicatedTopics() []string {
-	topics := slices.Clip(s.topics)
-	for i := range s.openCalls {
-		if topic := s.openCalls[i].stateTopic; topic != "" && !slices.Contains(topics, topic) {
-			topics = append(topics, topic)
-		}
-	}
-	return topics
-}
-
-// markIfRejoining is called when a request for a topic's state begins or ends, which may change replicatedTopics.
-func (p *Entity) markIfRejoining(topic string) {
-	if !p.session.isMemberOf(topic) {
+// endRejoin is called when a room that had lost the member has taken it back or refused it, or when the client leaves that room.
+func (p *Entity) endRejoin(topic string) {
+	s := p.session
+	if i := slices.Index(s.rejoining, topic); i >= 0 {
+		s.rejoining = slices.Delete(s.rejoining, i, i+1)
 		p.dirty |= dirtySession
 	}
 }
@@ -99,7 +81,10 @@ func (p *Entity) isReplyToLostStateRequest(e *envelope.Envelope) bool {
 // sendTopicState sends a topic's state to the client. If the game cannot reply now, the client has to resume: without the state it would
 // not know what it missed.
 func (p *Entity) sendTopicState(topic string, a *part.Reply) {
-	p.markIfRejoining(topic)
+	if a.Code != protocol.CodeUnavailable { // the room has decided
+		p.endRejoin(topic)
+	}
+
 	switch {
 	case a.Code == protocol.CodeOK:
 		p.flushToClient()
