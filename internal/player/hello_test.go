@@ -71,8 +71,10 @@ func TestHello_RepeatAfterFalseDeathKeepsSession(t *testing.T) {
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
-		if h := r.helloWith(1, "", wire.Hello{}); h.welcome == nil || h.welcome.Session != first.Session || h.goaway == nil {
-			t.Errorf("client output = %+v, want the session %s of the first WELCOME, and a GOAWAY to resume its room", h, first.Session)
+		for _, owner := range []*rig{r.startedAt(0, r.Copy()), r} { // that table may also have moved the player
+			if h := owner.helloWith(1, "", wire.Hello{}); h.welcome == nil || h.welcome.Session != first.Session || h.goaway == nil {
+				t.Errorf("client output = %+v, want the session %s of the first WELCOME, and a GOAWAY to resume its room", h, first.Session)
+			}
 		}
 	})
 }

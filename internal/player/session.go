@@ -41,7 +41,7 @@ type session struct {
 	id              string // in hex: 8 random bytes, then the login's time with a checksum
 	node            envelope.NodeID
 	conn            uint64 // the number of the connection on node; 0: the client has no socket
-	lostConn        uint64 // what conn was until a table declared node dead; 0 while there is a socket. It is not replicated
+	lostConn        uint64 // what conn was until a table declared node dead; 0 while there is a socket
 	isText          bool   // the client speaks JSON or words
 	isGatewayInPlay bool   // the gateway of conn was told that the player is in active play
 	role            string

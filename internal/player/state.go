@@ -202,7 +202,7 @@ func (s *session) appendEncoded(b []byte) []byte {
 	// Each of the remaining values is omitted if it and all later ones are zero.
 	isDisplaced := s.isDisplaced && s.conn == 0
 	needsPlays := s.lastPlays.hasReplicatedState()
-	needsOpenedAt := s.openedAtMS != 0 || needsPlays
+	needsOpenedAt := s.openedAtMS != 0 || needsPlays || s.lostConn != 0
 	needsDisplaced := isDisplaced || needsOpenedAt
 	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
@@ -227,6 +227,9 @@ func (s *session) appendEncoded(b []byte) []byte {
 	}
 	if needsPlays {
 		b = s.lastPlays.appendEncoded(b)
+	}
+	if s.lostConn != 0 { // in an array, because 0.5.0 would take a number for a detach point
+		b = wire.AppendUint(wire.AppendArray(b, 1), s.lostConn)
 	}
 	return b
 }
@@ -292,6 +295,9 @@ func parseSession(b []byte) (s *session, detachPoint *uint64, good bool) {
 		detachPoint = new(firstReused)
 	}
 	s.lastPlays = readLastPlays(&c)
+	if _, isPresent := c.Array(); isPresent {
+		s.lostConn, _ = c.Uint()
+	}
 	return s, detachPoint, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
