@@ -100,6 +100,25 @@ func TestResume_ReadmittedMemberGetsState(t *testing.T) {
 	})
 }
 
+// The store had the room, but not Bob's join. Once he has an offset of the new history, a failover must cost him no state.
+func TestResume_ReadmittedMemberGetsReplayAfterJump(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		owner := r.startedAt(5, r.Copy())
+		owner.ref = membership.StateRefBase
+		owner.ok("bob", "join", nil)
+		owner.ref = 9000
+		_, offset := owner.resumeBob(40, -1)
+
+		for i, seen := range []int64{1, offset - 1, offset} {
+			owner = owner.startedAt(5, owner.Copy())
+			if hasMissed, _ := owner.resumeBob(41+uint64(i), seen); hasMissed != (seen != offset) {
+				t.Errorf("resume from %d of %d: missed = %v", seen, offset, hasMissed)
+			}
+		}
+	})
+}
+
 // Bob's player starts from the store while his gateway repeats HELLO. The first request has been answered with a replay.
 func TestResume_RepeatMayAskForState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {

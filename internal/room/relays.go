@@ -232,7 +232,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	r.markPresent(w, m)
 
 	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join
-	missed := request.Seen == nil || m.wasReadmitted() || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
+	missed := request.Seen == nil || m.mayBeOfLostMembership(*request.Seen) || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
 	if !missed {
 		from := max(*request.Seen, m.joinOffset)
 		var frames [][]byte

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -56,9 +57,14 @@ const (
 	longAway           // it was away at that query already
 )
 
-// wasReadmitted reports whether the room had lost the member, and the player's entity has joined again in its client's name. The client's
-// offset may then be from the lost membership. It proves nothing, because a room that the store has lost numbers its pushes from 1 again.
+// wasReadmitted reports whether the room had lost the member, and the player's entity has joined again in its client's name.
 func (m *member) wasReadmitted() bool { return membership.IsStateRef(m.joinRef) }
+
+// mayBeOfLostMembership reports whether the client may have got an offset before it was readmitted. Without a jump that is so for any
+// offset, because a room that the store has lost numbers its pushes from 1 again.
+func (m *member) mayBeOfLostMembership(seen uint64) bool {
+	return m.wasReadmitted() && (seen < m.joinOffset || !stream.IsAfterJump(seen))
+}
 
 func (m *member) isAway() bool { return m.presence != connected }
 

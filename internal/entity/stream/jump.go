@@ -28,6 +28,9 @@ func (s *Stream) Jump(c Change, from, to uint64) {
 	c.Put(state.OffsetSection, wire.AppendUint(nil, s.offset))
 }
 
+// IsAfterJump reports whether an offset is one that only a jump can have led to. No other history of its stream has used it.
+func IsAfterJump(offset uint64) bool { return offset >= offsetsPerTerm }
+
 // ReadDetachPoint reads the mark that 0.5.0, whose streams do not jump, adds to a member or a session after a start from the store. The
 // offsets from firstReused on may name two pushes. It is 0 if that release has forgotten which do.
 func ReadDetachPoint(c *wire.Cursor) (firstReused uint64, isPresent bool) {
