@@ -170,7 +170,7 @@ func (ps *Partitions) Owns(partitionID uint16) bool {
 }
 
 // TableChange describes what a new partition table means for this node. A partition that stays on this node, but must be reloaded from the
-// store, is in both lists.
+// store or gets a new HistoryTerm, is in both lists.
 type TableChange struct {
 	Lost   []uint16 // the entities of these partitions must stop: give each one's state to Put, then call Released
 	Gained []uint16 // this node runs the entities of these partitions from now on: see Keys and Take
@@ -196,7 +196,8 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 		}
 
 		startsFromStore := p.assignment.StartTerm > before.Term || !t.Follows(before)
-		if p.owner != nil && (p.role != shard.Owner || startsFromStore) {
+		restartsEntities := startsFromStore || p.assignment.HistoryTerm() > before.Term // a room jumps only when it is restored
+		if p.owner != nil && (p.role != shard.Owner || restartsEntities) {
 			c.Lost = append(c.Lost, p.number)
 			p.giveUpOwnership()
 		}

@@ -139,8 +139,8 @@ type Assignment struct {
 	// LoneSince is the first of the tables in which the partition has had too few holders to acknowledge a durable change. It is 0 while
 	// CanAcknowledge is true, or if a leader of 0.5.0 has dropped the field.
 	LoneSince uint64
-	// RollbackTerm is the table that last continued the partition from a replica that had fallen behind, because all holders were given up.
-	// It is 0 if that has not happened since the last start from the store, or if a leader of 0.5.0 has dropped the field.
+	// RollbackTerm is the table that last continued the partition from a replica that may have fallen behind: in a recovery, or
+	// because all holders were given up. It is 0 after a start from the store, or if a leader of 0.5.0 has dropped the field.
 	RollbackTerm uint64
 }
 

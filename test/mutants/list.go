@@ -174,6 +174,15 @@ var mutants = []mutant{
 		tests:   "TestSimStartFromStore_ReusedOffsetIsNoDuplicate",
 	},
 	{
+		name:    "recovery-reuses-offsets",
+		promise: "reach a connected member",
+		file:    "internal/cluster/consensus/founding.go",
+		old:     "assignment.RollbackTerm = d.Term",
+		new:     "",
+		folder:  "test/sim",
+		tests:   "TestSimStreams_JumpAfterRecovery",
+	},
+	{
 		name:    "own-gap-brings-no-state",
 		promise: "reach a connected member",
 		file:    "internal/player/session.go",

@@ -2,10 +2,13 @@ package sim
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
 
+	"gamed/internal/cluster/consensus"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 )
 
@@ -57,5 +60,50 @@ func TestSimStreams_ClientLeavesMinorityEarly(t *testing.T) {
 			}
 			return false
 		})
+	})
+}
+
+// The lobby's owner is cut off, and the majority goes on without it. Then the majority is lost, and the cluster is recovered on that owner,
+// whose table does not show that it is behind. Its stream must not reuse the offsets that a listener has got from the majority.
+func TestSimStreams_JumpAfterRecovery(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.startNodes(3, 0, true, "files")
+		w.addPlayers(2, 0)
+		w.settle()
+		listener, speaker := w.clients[0], w.clients[1]
+		survivor := w.ownerOf(envelope.RoomKey(lobby))
+		majority := w.nodesExcept(survivor)
+		talk := func(lines int) {
+			for range lines {
+				speaker.say()
+			}
+			w.expect(time.Minute, "the speaker's replies", func() bool { return !speaker.isWaiting() })
+		}
+
+		w.do(fmt.Sprintf("split %d|%d%d", survivor.slot+1, majority[0].slot+1, majority[1].slot+1))
+		for _, c := range w.clients {
+			c.disconnect(0)
+			c.connect(majority[0])
+		}
+		talk(2)
+		w.expect(time.Minute, "the majority's pushes", func() bool { return listener.offset >= 2 })
+		listener.disconnect(time.Hour)
+		w.quiet = false // otherwise the listener would reconnect at once
+		w.callOdds = math.MaxInt
+
+		w.forks.add(0, w.now())
+		for _, n := range majority {
+			w.replaceMachine(n)
+		}
+		w.durableDisks = 1
+		w.do("heal")
+		survivor.Submit(consensus.Recover{})
+		talk(3)
+
+		listener.connect(survivor)
+		w.expect(time.Minute, "the listener's state", listener.hasMissed)
+		if !stream.IsAfterJump(listener.offset) {
+			w.fail("the lobby is at offset %d, want a jump", listener.offset)
+		}
 	})
 }

@@ -303,6 +303,7 @@ func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 		}
 		assignment.Term = d.Term
 		assignment.OwnerTerm = d.Term
+		assignment.RollbackTerm = d.Term // the lost majority may have gone on without the survivors, whatever their table says
 	}
 }
 
