@@ -170,6 +170,27 @@ func TestRecovery_TwiceKeepsSlowSurvivor(t *testing.T) {
 	}
 }
 
+// Without a table of the new cluster, a survivor cannot save its vote. It keeps its member id through a crash, so it could vote twice.
+func TestRecovery_SurvivorVotesOnlyWithTable(t *testing.T) {
+	w := newWorld(t, Config{Store: store.InMemory})
+	nodes := w.form("", "", "", "", "")
+	w.within(time.Minute, "five voters", func() bool { return len(nodes[0].table.Voters()) == 5 && w.isSettled() })
+
+	slow := nodes[1]
+	slow.dropsMessage = func() bool { return true }
+	w.kill(nodes[2:]...)
+	for _, n := range nodes[2:] {
+		w.start(n.cfg.Self.Name, "", nil)
+	}
+	w.run(2*time.Second, func() bool { return false })
+	if table := nodes[0].table; table.Parent != slow.table.Cluster || table.Member(slow.member).Voter {
+		t.Fatalf("members = %+v, want a recovered cluster in which %s has no vote", table.Members, slow.cfg.Self.Name)
+	}
+
+	slow.dropsMessage = nil
+	w.within(time.Minute, "five voters again", func() bool { return len(nodes[0].table.Voters()) == 5 })
+}
+
 // A survivor gets the report of the recovered cluster before its first Raft message. Its own links have not changed for a long time.
 func TestRecovery_SurvivorKeepsItsState(t *testing.T) {
 	w := newWorld(t, Config{Store: store.InMemory})

@@ -339,7 +339,7 @@ func (m *Machine) processRaftReady() {
 
 	if j := m.joining; j != nil {
 		// While the node joins a cluster, nothing is saved until the first shard table arrives. That is safe: after a crash, the node's member id
-		// is gone too, or belongs to its old cluster.
+		// is gone too, or it has no vote; see mayBecomeVoter.
 		messages, _ := j.drainReady()
 		if j.table.Term == 0 {
 			m.sendRaftMessages(j, messages)

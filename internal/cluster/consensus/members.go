@@ -238,7 +238,7 @@ const maxVoters = 5
 // count, so the number falls only when a member leaves permanently.
 func (d *tableDraft) planVoters() {
 	staying := slices.DeleteFunc(slices.Clone(d.Members), func(m shard.Member) bool { return m.IsLeaving() })
-	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && d.reached[m.ID] == nil })
+	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && !d.mayBecomeVoter(m.ID) })
 	count := min(len(pool), maxVoters)
 	count -= 1 - count%2
 	chosen := map[shard.MemberID]bool{}
@@ -265,6 +265,13 @@ func (d *tableDraft) planVoters() {
 	for i := range d.Members {
 		d.Members[i].Voter = chosen[d.Members[i].ID]
 	}
+}
+
+// mayBecomeVoter reports whether a member is reachable, and can never vote twice in a term. A node saves no vote before its first table. A
+// blank node loses its member id with that vote, but a survivor of a recovery keeps its id.
+func (d *tableDraft) mayBecomeVoter(id shard.MemberID) bool {
+	r := d.reached[id]
+	return r != nil && (r.Cluster == d.Cluster || r.Cluster == 0)
 }
 
 // memberHasTable reports whether a member is reachable, and has a table of this cluster whose term is at least minTerm.
