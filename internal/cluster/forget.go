@@ -129,7 +129,7 @@ func (c *Cluster) Recovery() (Recovery, error) {
 	t := c.agreed.Load()
 	status := c.Status()
 	if t.Term != 0 && status.HasQuorum {
-		return Recovery{}, ErrMajority
+		return Recovery{}, explainMajority(status.Leader)
 	}
 
 	r := Recovery{Staying: []string{c.self.Name}, Store: c.opt.Store}
@@ -151,6 +151,15 @@ func (c *Cluster) Recovery() (Recovery, error) {
 		}
 	}
 	return r, nil
+}
+
+// explainMajority returns ErrMajority. A voter whose disk hangs counts for the majority, because it may go on at any moment.
+func explainMajority(leader string) error {
+	if leader != "" {
+		return ErrMajority
+	}
+	return fmt.Errorf("%w. But it has no leader. If that lasts, gamed check names a voter that cannot write to its disk: "+
+		"repair that disk, or stop that node and recover then", ErrMajority)
 }
 
 // Recover makes the reachable nodes continue as a new cluster, and removes all others. It does not wait for completion.

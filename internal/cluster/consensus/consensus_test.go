@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -168,6 +169,28 @@ func TestRecovery_TwiceKeepsSlowSurvivor(t *testing.T) {
 	if slow.member != member {
 		t.Error("the slow survivor has dropped its state")
 	}
+}
+
+// The leader is dead, and another voter's disk hangs. That voter must tell the operator the way out, and that way must work.
+func TestRecovery_AfterVoterWithHungDiskIsStopped(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	w.within(time.Minute, "three voters", func() bool { return len(nodes[0].table.Voters()) == 3 && w.isSettled() })
+	hung, healthy := nodes[1], nodes[2]
+	hung.isDiskStuck = true
+	w.kill(nodes[0])
+	w.run(10*time.Second, func() bool { return false })
+
+	if s := healthy.Status(); !s.HasQuorum || s.Leader != "" {
+		t.Fatalf("status = %+v, want a majority without a leader", s)
+	}
+	if problems := hung.Status().Problems; len(problems) != 1 || !strings.Contains(problems[0], "Repair its disk, or stop it") {
+		t.Errorf("problems = %q, want the way out", problems)
+	}
+
+	w.kill(hung)
+	w.step(healthy, Recover{})
+	w.within(10*time.Second, "the recovery", w.serves)
 }
 
 // Without a table of the new cluster, a survivor cannot save its vote. It keeps its member id through a crash, so it could vote twice.

@@ -233,7 +233,8 @@ func (m *Machine) Status() Status {
 		s.Problems = append(s.Problems, m.versionConflict)
 	}
 	if m.isLogSaveStuck() {
-		s.Problems = append(s.Problems, "the partition table is not saved yet after a second: the data directory is slow or failing")
+		s.Problems = append(s.Problems, "the partition table is not saved yet after a second: the data directory is slow or failing. "+
+			"Meanwhile this node does not vote. Repair its disk, or stop it; if no majority is left then, see gamed cluster recover")
 	}
 	return s
 }

@@ -29,6 +29,7 @@ type node struct {
 	ended    error
 
 	isInstallerStuck bool
+	isDiskStuck      bool
 	dropsMessage     func() bool // nil: it gets all messages
 }
 
@@ -107,8 +108,10 @@ func (w *world) do(n *node, a Action) {
 	case SendHeartbeats:
 		w.report(n)
 	case Save:
-		n.log = a.Log
-		w.step(n, Saved{})
+		if !n.isDiskStuck {
+			n.log = a.Log
+			w.step(n, Saved{})
+		}
 	case QueryClaim:
 		w.step(n, a.Execute(w.t.Context(), n.database))
 	case Install:
