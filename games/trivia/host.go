@@ -121,7 +121,7 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 
 	round := r.openQuestion(c)
 	left := round.Left
-	if r.IsStopped && r.Key != 0 { // players who are cut off get as much time as the others have had
+	if r.IsStopped && r.Key != 0 { // players whom an outage has disconnected get as much time as the others have had
 		left -= round.Stoppage
 	}
 	if err = r.requireQuestionAndPhase(in, asking, "no question is open"); err != nil || left <= 0 {
