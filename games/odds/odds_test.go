@@ -1,6 +1,7 @@
 package odds
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -86,5 +87,23 @@ func TestEvents_BurstIsOnePush(t *testing.T) {
 	w.Advance(5 * publishEvery)
 	if got := ann.Pushes(); len(got) != 1 || got[0].Int("minute") != 80 || got[0].Ints("odds")[1] > 150 {
 		t.Errorf("pushes = %v, want one for minute 80 with odds[1] at most 150", got)
+	}
+}
+
+func TestPayout_ReachesPlayersBeyondFirstBatch(t *testing.T) {
+	w, _, feed := kickOff(t)
+	var bettors []*gametest.Player
+	for i := range payoutBatchSize + 2 {
+		p := w.Player(fmt.Sprint("bettor", i))
+		p.OK(final, "join", nil)
+		p.OK(final, "bet", Bet{Stake: 100, Version: 1})
+		bettors = append(bettors, p)
+	}
+
+	feed("goal")
+	feed("end")
+	w.Advance(time.Minute)
+	for _, p := range bettors {
+		wantChips(t, p, Chips-100+computeOdds([2]int{}, 0)[0])
 	}
 }
