@@ -10,10 +10,10 @@ import (
 	"gamed/internal/part"
 )
 
-const (
-	maxChunks       = 128 // beyond this, a lagging follower gets a snapshot (entry log), or durable messages wait (report log)
-	maxMessageBytes = 1 << 20
-)
+const maxMessageBytes = 1 << 20
+
+// maxChunks limits a log. Beyond it, a lagging follower gets a snapshot (entry log), or durable messages wait (report log).
+var maxChunks = knob.New("branch: chunks in a log", 128, 4)
 
 // chunkBytes limits a chunk, and a batch of them. A client's frame may have 64 KiB.
 var chunkBytes = knob.New("branch: bytes in a chunk", 48<<10, 256)

@@ -114,7 +114,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	entry.LeadRounds = r.LeadRounds
 	entry.ClockOffset = r.ClockOffset
 	r.EntryLog.appendMessage(c, encode(&entry))
-	r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs)-maxChunks)
+	r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs)-maxChunks.Clamp(len(r.EntryLog.IDs)))
 	c.Changed()
 }
 

@@ -54,7 +54,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 		c.Deliver(c.Me, forwardEvent, encode(m))
 	case len(m.Payload) > part.MaxDelivery/2:
 		return codedError{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
-	case len(r.ReportLog.IDs) >= maxChunks:
+	case maxChunks.IsReached(len(r.ReportLog.IDs)):
 		return codedError{protocol.CodeBusy, "too many messages wait for the lead"}
 	default:
 		r.queueReportToParent(c, report{Message: m})
