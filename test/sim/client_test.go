@@ -42,6 +42,7 @@ type client struct {
 	said      []message // acknowledged chat messages
 	refused   uint64    // calls up to this ref may be out of order, because one was rejected and retried
 	busy      uint64    // the last call that hit a full queue; its rejection may hit one too
+	swallowed []uint64  // the chat messages that a room has rejected without its player learning that
 	isVisitor bool      // it sends BYE after its calls, and reconnects later
 	deposits  int64     // number of acknowledged deposits
 	unknown   int64     // deposits whose session was lost before their reply
@@ -200,6 +201,8 @@ func (c *client) act() {
 
 	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(w.callOdds) == 0 {
 		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(9); {
+		case what > 6 && w.aims && c.rnd.IntN(2) == 0:
+			c.callShop("ring")
 		case what > 6:
 			c.callShop([]string{"sell", "sell", "sell", "order", "order", "open", "open", "buy"}[c.rnd.IntN(8)])
 		case what == 6:
@@ -440,7 +443,8 @@ func (c *client) pushed(p wire.Push) {
 // checkState checks that a gap or a fork explains why the client gets "state" instead of the pushes after an offset.
 func (c *client) checkState(after uint64, isAcrossFork bool) {
 	isBeyondHistory := c.offset > after+uint64(stream.MaxPushes.Value())
-	if !isBeyondHistory && !isAcrossFork && !c.hasOwnGap && !c.mayHaveLostSeat() {
+	mayBeOfLostRoom := c.mayHaveLostSeat() && !stream.IsAfterJump(after)
+	if !isBeyondHistory && !isAcrossFork && !c.hasOwnGap && !mayBeOfLostRoom {
 		c.w.fail("%s received state at offset %d after %d, want the pushes, which the room still has", c.name, c.offset, after)
 	}
 	c.missedAt = c.w.now()
@@ -453,8 +457,10 @@ func (c *client) checkOrder(word string) {
 	ref, _ := strconv.ParseUint(number, 10, 64)
 	speaker := w.clients[slices.IndexFunc(w.clients, func(o *client) bool { return o.name == name })]
 	refused := max(speaker.refused, speaker.busy)
+	// Those that were swallowed together are retried in order. Only a later one that got through may overtake them.
+	hasLostPlace := ref <= refused || slices.Contains(speaker.swallowed, ref) && !slices.Contains(speaker.swallowed, c.heard[name])
 
-	if isWrong := c.words[word] || ref < c.heard[name] && ref > refused; isWrong && !speaker.wasSaidNearFork(word, ref) {
+	if isWrong := c.words[word] || ref < c.heard[name] && !hasLostPlace; isWrong && !speaker.wasSaidNearFork(word, ref) {
 		w.fail("%s received %q after ref %d (duplicate: %v), want each message once and in order", c.name, word, c.heard[name], c.words[word])
 	}
 

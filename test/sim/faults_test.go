@@ -13,7 +13,7 @@ import (
 	"gamed/internal/store/state"
 )
 
-// clogTime is how long the fault "clog" lasts.
+// clogTime is how long the faults "clog" and "swallow" last.
 const clogTime = 2 * time.Second
 
 // maxNodes limits the fault "add".
@@ -72,7 +72,7 @@ func (f fault) apply() (hasHappened bool) {
 		return f.applyToData()
 	case "store-down", "slow-disk", "slow-reads", "lock-rows", "gray", "leak", "cure":
 		return f.applyToMachine()
-	case "split", "reset", "cut", "uncut", "mute", "unmute", "lose", "clog", "lag", "heal":
+	case "split", "reset", "cut", "uncut", "mute", "unmute", "lose", "clog", "swallow", "lag", "heal":
 		return f.applyToNetwork()
 	case "panic":
 		return f.node(1).crashEntity()
@@ -342,6 +342,8 @@ func (f fault) applyToNetwork() (hasHappened bool) {
 		for _, e := range f.node(1).ends {
 			e.full = w.now() + clogTime
 		}
+	case "swallow":
+		f.node(1).fullUntil = w.now() + clogTime
 	case "lag":
 		w.minDelay = pick(w.noise, 0, 50*time.Millisecond, 150*time.Millisecond)
 	case "heal":

@@ -106,13 +106,13 @@ func TestSimAimed_Database(t *testing.T) {
 	})
 }
 
-// TestSimAimed_Calls rejects and delays the calls between entities, and restarts entities while the store is behind.
+// TestSimAimed_Calls rejects, drops and delays the calls between entities, and restarts entities while the store is behind.
 func TestSimAimed_Calls(t *testing.T) {
 	aimedSeeds(t, func(w *world) {
 		r := w.rnd
 		w.buildAimed(layout{nodes: 3, kind: pick(r, kinds...), members: 8})
 		w.callOdds = 12
-		w.makeFaults(append(subset(r, "lose A B", "move A", "slow-disk A TIME", "store-down A"), "lag", "clog A", "panic A"), 8)
+		w.makeFaults(append(subset(r, "lose A B", "move A", "slow-disk A TIME", "store-down A"), "lag", "clog A", "swallow A", "panic A"), 8)
 	})
 }
 

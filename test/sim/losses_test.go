@@ -150,10 +150,17 @@ func (w *world) survivesRestart() bool { return w.cfg.Store != store.InMemory &&
 
 // sparable reports whether gamed guarantees that no money is lost if n exits now. With a store it always does.
 func (w *world) sparable(n *node) bool {
-	isDrained := func(o *node) bool { return o != n && (o.draining || o.isCordoned) }
+	isDrained := func(o *node) bool { return o != n && (o.draining || o.isCordoned && w.isHolderInAnyTable(o)) }
 	isShrinking := w.hasUnappliedProposal() || slices.ContainsFunc(w.liveNodes(), isDrained)
 	mayDropCopy := w.database != nil && isShrinking // with a database a removed copy does not stay as a spare
 	return w.survivesRestart() || w.isReplaceable(n) && !mayDropCopy
+}
+
+func (w *world) isHolderInAnyTable(n *node) bool {
+	return slices.ContainsFunc(w.liveNodes(), func(o *node) bool {
+		m := o.machine.Table().MemberOf(n.id)
+		return m != nil && holdsAny(o.machine.Table(), m.ID)
+	})
 }
 
 // mayDrain reports whether gamed guarantees that no money is lost if a node gives its partitions away now. With a database, the leader

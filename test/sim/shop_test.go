@@ -26,6 +26,7 @@ import (
 //	buy    the player part defers it, until a task has finished. That may take 12 s, or fail
 //	mail   the player part, not durable, starts a task with an external side effect
 //	forget the player part defers it, and never replies
+//	ring   the player part, not durable, pushes to the player's own stream, and a moment later again
 //	open   the room, not durable, delivers a prize to a durable handler of the player. Each chest can be opened once
 
 const (
@@ -111,6 +112,12 @@ func (w *world) shop() game.Game {
 				c.Defer()
 				return game.None{}, nil
 			}),
+			game.On("ring", func(_ *effects, c *game.PlayerContext, _ named) (game.None, error) {
+				c.Push("bell", game.None{})
+				c.After("echo", step)
+				return game.None{}, nil
+			}),
+			game.OnTimer("echo", func(_ *effects, c *game.PlayerContext) { c.Push("bell", game.None{}) }),
 			game.OnAsk("stock", func(effects, *game.PlayerContext, errand) (bool, error) { return true, nil }),
 			game.OnDeliver("prize", func(e *effects, c *game.PlayerContext, in named) error {
 				e.record(&c.Context, in.Name)
@@ -130,7 +137,7 @@ type customer struct {
 func (c *client) callShop(event string) {
 	topic, name := shopRoom, fmt.Sprint(c.name, " ", event, " ", c.ref+1)
 	switch event {
-	case "buy", "forget", "mail":
+	case "buy", "forget", "mail", "ring":
 		topic = shopPurse
 	case "open":
 		topic = "shop:chests"
@@ -151,7 +158,7 @@ func (c *client) noteShopAnswer(o *call, r wire.Reply) bool {
 			c.w.fail("%s: cannot decode the reply to %s (status %s): %v", c.name, o.event, r.Status, err)
 		}
 		c.listed[slices.Index([]string{"list", "mine"}, o.event)] = read.Names
-	case o.event == "open" || o.event == "mail":
+	case o.event == "open" || o.event == "mail" || o.event == "ring":
 	case o.name != "":
 		c.answers[o.name] = r.Status
 		if r.Status == protocol.CodeOK {

@@ -158,6 +158,7 @@ type node struct {
 	stop        func()
 	memory      *budget.Budget // nil: there is no limit
 	busyUntil   time.Duration  // when its core has done the work so far
+	fullUntil   time.Duration  // see swallows
 	isCutOff    bool           // according to its last table
 	isCordoned  bool           // it is drained, but keeps running
 	isSavingLog bool
@@ -424,7 +425,7 @@ func (n *node) receive(from shard.NodeID, encoded []byte) {
 	if err := e.Decode(encoded); err != nil {
 		n.w.fail("decoding an envelope: %v", err)
 	}
-	if n.w.drops != nil && n.w.drops(&e) {
+	if n.w.drops != nil && n.w.drops(&e) || n.swallows(&e) {
 		return
 	}
 	n.w.old.editEnvelope(from, n.id, &e)
@@ -440,7 +441,6 @@ func (w *world) logEnvelope(route string, e *envelope.Envelope) {
 }
 
 func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
-
 	e := n.ends[to]
 	if e == nil || n.w.now() >= e.full {
 		return false
@@ -454,6 +454,25 @@ func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
 	for _, c := range n.w.clients {
 		if m.Kind == envelope.Call && m.Event == "say" && m.From == envelope.PlayerPrefix+c.name {
 			c.busy = max(c.busy, m.Ref)
+		}
+	}
+	return true
+}
+
+// swallows reports whether a player's call meets a full mailbox, and the rejection is lost too. Only a probe tells the sender.
+func (n *node) swallows(e *envelope.Envelope) bool {
+	name, isFromPlayer := envelope.PlayerOf(e.From)
+	if n.w.now() >= n.fullUntil || e.Kind != envelope.Call || !isFromPlayer {
+		return false
+	}
+
+	for _, c := range n.w.clients {
+		switch {
+		case c.name != name || e.Event != "say":
+		case slices.Contains(c.swallowed, e.Ref): // so its backoff is longer than that of later ones
+			c.busy = max(c.busy, e.Ref)
+		default:
+			c.swallowed = append(c.swallowed, e.Ref)
 		}
 	}
 	return true
