@@ -53,6 +53,7 @@ var profiles = []profile{
 	{test: "TestSimAimed_Calls", tags: few},
 	{test: "TestSimAimed_Streams", tags: few},
 	{test: "TestSimAimed_Alarms", tags: few},
+	{test: "TestSimAimed_Pushes", tags: few},
 	{test: "TestSimShow_CheatersAndFaults", tags: few},
 	{test: "TestSimConnections", tags: few},
 	{test: "TestSimAimed", tags: few},

@@ -134,6 +134,30 @@ func TestSimAimed_Alarms(t *testing.T) {
 	})
 }
 
+// TestSimAimed_Pushes has matches that do nothing but push, so that most faults meet a push on its way.
+func TestSimAimed_Pushes(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.aims = true
+		w.slow = step << r.IntN(4)
+		var verbs []string
+		for _, way := range subset(r, pushWays...) {
+			verbs = append(verbs, way.verb)
+		}
+		drill := w.newDrill(pick(r, kinds...), verbs...)
+		drill.openings = subset(r, byName, byLobby, withBranches)
+		drill.thinkTime = 100 * time.Millisecond
+
+		w.isFaulty = true
+		for range 4 {
+			drill.addTable(r.Uint64())
+		}
+		w.makeFaults(append(subset(r, "kill A", "lose A B", "clog A", "move A", "pause"), "kill A dark"), 2)
+		w.endFaults()
+		w.finishScripts()
+	})
+}
+
 // TestSimAimed_Swarm is TestSimSwarm with aimed faults and slow reads.
 func TestSimAimed_Swarm(t *testing.T) {
 	aimedSeeds(t, func(w *world) {
