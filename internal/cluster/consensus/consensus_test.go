@@ -171,6 +171,27 @@ func TestRecovery_TwiceKeepsSlowSurvivor(t *testing.T) {
 	}
 }
 
+// A copy is taken out, and its owner dies before another one has caught up. The former copy must not take the only state away in a drain.
+func TestDrain_WaitsWhileSpareHasOnlyState(t *testing.T) {
+	w := newWorld(t, Config{Store: store.InMemory})
+	nodes := w.form("", "", "", "", "")
+	w.within(time.Minute, "five voters", func() bool { return len(nodes[0].table.Voters()) == 5 && w.isSettled() })
+	owner, spare := nodes[3], nodes[4]
+	w.isStuck = func(uint16) bool { return true }
+	w.kill(spare)
+	w.within(10*time.Second, "the copy to be taken out", func() bool { return !holdsAnyPartition(nodes[0].table, spare.member) })
+
+	w.kill(owner)
+	w.step(spare, LinkDown{ID: owner.cfg.Self})
+	w.link(spare)
+	w.isStuck = nil
+	w.step(spare, Drain{On: true})
+	w.never(10*time.Second, "the end of the drain", func() bool { return spare.Status().IsDrainComplete })
+
+	w.start(owner.cfg.Self.Name, "", nil)
+	w.within(time.Minute, "the end of the drain", func() bool { return spare.Status().IsDrainComplete })
+}
+
 // The leader is dead, and another voter's disk hangs. That voter must tell the operator the way out, and that way must work.
 func TestRecovery_AfterVoterWithHungDiskIsStopped(t *testing.T) {
 	w := newWorld(t, withFiles)

@@ -290,11 +290,19 @@ func (m *Machine) isDrainComplete() bool {
 		return m.cfg.Store != store.InMemory && m.now-m.lease.noQuorumSince > timing.Lease
 	case !self.Draining || m.mustHandOverVote(self) || m.mustHandOverPartitions(self):
 		return false
+	case self.IsLeaving() && slices.ContainsFunc(m.table.Assignments[:], m.mayHaveLastState):
+		return false
 	}
 
 	return !slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
 		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied.index
 	})
+}
+
+// mayHaveLastState reports whether a partition may have to go on from this node's spare (rule 6), because its owner cannot be reached.
+func (m *Machine) mayHaveLastState(a shard.Assignment) bool {
+	wasHolder := func(r shard.Replica) bool { return r.Member == m.member && r.HeldUntil > 0 }
+	return slices.ContainsFunc(a.Replicas, wasHolder) && !m.isMemberReachable(ownerOf(a.Replicas))
 }
 
 // mustHandOverVote reports whether this node has a vote that it is going to lose. Unless the node leaves permanently, it loses the vote

@@ -55,12 +55,17 @@ func (w *world) start(name, zone string, log []byte) *node {
 	}
 
 	n := &node{Machine: m, log: log, database: w.database}
+	w.link(n)
+	return n
+}
+
+// link connects a process with all running ones. If it was killed, it has only been unreachable.
+func (w *world) link(n *node) {
 	w.nodes = append(w.nodes, n)
 	for _, other := range w.nodes[:len(w.nodes)-1] {
 		w.step(n, LinkUp{ID: other.cfg.Self})
-		w.step(other, LinkUp{ID: cfg.Self})
+		w.step(other, LinkUp{ID: n.cfg.Self})
 	}
-	return n
 }
 
 // form starts a node in each zone, and waits until they serve.
