@@ -137,3 +137,37 @@ func TestBranched_StopsPeekingAtClosedRound(t *testing.T) {
 		t.Errorf("timers of the branch = %q, want none", timers)
 	}
 }
+
+// The branch misses more requests than the lead's log holds. The retries must not overflow that log again, and so for ever.
+func TestBranched_RetriesMoreQueriesThanLogHolds(t *testing.T) {
+	const queries = 300
+	results := 0
+	w := gametest.New(t, crowd.Branched(game.Game{
+		Name: "x",
+		Room: game.RoomOf(
+			game.On("ask", func(_ *counter, c *game.RoomContext, id int) (game.None, error) {
+				crowd.Query(c, "count", id)
+				return game.None{}, nil
+			}, game.Anyone),
+			crowd.OnQueryResult("count", func(*counter, *game.RoomContext, int, crowd.QueryResult) { results++ }),
+		),
+		PlayerParts: game.OutliveRoom,
+		Player:      game.PlayerOf(crowd.OnQuery("count", func(counter, *game.PlayerContext, int, crowd.Accumulator) {})),
+	}))
+	w.Player("ann").OK("x:a..1.0", "join", nil)
+
+	w.Faults(func(d gametest.Delivery) gametest.Fate {
+		if d.To.Topic == "x:a..1.0" {
+			return gametest.Lose
+		}
+		return gametest.Deliver
+	})
+	for id := range queries {
+		w.Player("host").OK("x:a..1", "ask", id)
+	}
+	w.Faults(nil)
+	w.Advance(time.Minute)
+	if results != queries {
+		t.Errorf("%d of %d queries have a result", results, queries)
+	}
+}

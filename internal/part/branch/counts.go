@@ -269,6 +269,7 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 		return
 	}
 
+	retriesLeft := maxChunks.Value() / 4 // if the retries overflowed the log, a follower would miss them too, and so for ever
 	eachPendingSum(c, func(n *pendingSum) {
 		if c.At.Before(n.dueAt()) {
 			return
@@ -281,7 +282,8 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 		}
 		r.WaitingSince = cmp.Or(r.WaitingSince, n.dueAt())
 		r.WaitsFor = strings.Join(r.awaitedFollowers(n), ", ")
-		if n.Beats%repeatEveryBeats == 0 {
+		if n.Beats%repeatEveryBeats == 0 && retriesLeft > 0 {
+			retriesLeft--
 			n.Request.Except = n.From
 			r.appendLogEntry(c, logEntry{Steps: []step{{Count: &n.Request}}})
 		}

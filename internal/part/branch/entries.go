@@ -113,8 +113,10 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 	entry.Members = r.TotalMembers
 	entry.LeadRounds = r.LeadRounds
 	entry.ClockOffset = r.ClockOffset
+	older := len(r.EntryLog.IDs)
 	r.EntryLog.appendMessage(c, encode(&entry))
-	r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs)-maxChunks.Clamp(len(r.EntryLog.IDs)))
+	surplus := len(r.EntryLog.IDs) - maxChunks.Clamp(len(r.EntryLog.IDs))
+	r.EntryLog.dropOldestChunks(c, min(surplus, older))
 	c.Changed()
 }
 
