@@ -12,8 +12,6 @@
 package gateway
 
 import (
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,6 +98,7 @@ type socket struct {
 	own             playerPushStream
 	sample          audit.Sample
 	topicsWithState []string // the topics whose state the client has received
+	missedTopics    []string // the topics for which WELCOME has announced a state
 }
 
 // pendingHello is a HELLO without a reply.
@@ -221,13 +220,16 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 	g.ended.add(sock.key, sock.id, flags)
 }
 
-func (g *Gateway) welcome(c Conn, frame []byte) {
-	c.Welcome(frame)
-	if g.AfterWelcome == nil || len(frame) <= wire.LengthSize {
+func (g *Gateway) welcome(sock *socket, frame []byte) {
+	sock.conn.Conn.Welcome(frame)
+	w, ok := wire.ParseWelcome(frame[min(wire.LengthSize, len(frame)):])
+	if !ok {
 		return
 	}
-	if w, ok := wire.ParseWelcome(frame[wire.LengthSize:]); ok {
-		g.AfterWelcome(c, w)
+
+	sock.expectStates(w.Missed)
+	if g.AfterWelcome != nil {
+		g.AfterWelcome(sock.conn.Conn, w)
 	}
 }
 
@@ -263,7 +265,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 		sock.mu.Unlock()
 		if first {
-			g.welcome(sock.conn.Conn, e.Payload)
+			g.welcome(sock, e.Payload)
 		}
 		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
 			sock.conn.Interleave()
@@ -314,6 +316,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
 			g.reportStreamOffsetToOwner(sock)
+			g.requestDueStates(sock)
 		}
 	}
 }
@@ -366,26 +369,6 @@ func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 
 	sock.conn.Push(frames, marks)
 	return frames
-}
-
-// AcceptStateOnce reports whether a room's state should be sent to a connection, which is true only once for each topic. Each repeated
-// HELLO makes the player's owner send the state again, but the topic's pushes are held back only until the first state. A later state could
-// overtake pushes, or undo them.
-func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
-	sock := g.findSocket(conn)
-	if sock == nil {
-		return false
-	}
-
-	sock.mu.Lock()
-	defer sock.mu.Unlock()
-
-	if slices.Contains(sock.topicsWithState, topic) {
-		return false
-	}
-
-	sock.topicsWithState = append(sock.topicsWithState, strings.Clone(topic))
-	return true
 }
 
 // resendHelloIfStillOpen replies to an owner that asks whether a socket is still open: it resends HELLO. If the client has closed the

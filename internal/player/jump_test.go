@@ -100,18 +100,21 @@ func TestJump_OpenSocketMustResume(t *testing.T) {
 	})
 }
 
-// The player moves between WELCOME and the room's reply to its request for the state.
-func TestNewOwner_RepeatsStateRequest(t *testing.T) {
+// The player moves while it joins a room again. The room's pushes must stay held back until the gateway has asked for the state.
+func TestNewOwner_HoldsStreamForState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		session := r.hello(1, "").Session
-		r.joinRoom(1, 1, session, "rooms:a")
-		r.resume(2, session, map[string]bool{"rooms:a": true})
-		request := r.routedOfKind(envelope.Call)[0]
-
+		session, request := r.beginRejoin()
 		next := r.startedAt(0, r.Copy())
 		next.Drain()
-		next.Post(envelope.Envelope{Kind: envelope.Reply, Ref: request.Ref, Flags: envelope.FlagJoined | envelope.FlagState,
-			Session: session, Node: far, Conn: 2, FromTopic: "rooms:a", Event: "ok"})
+		next.Post(envelope.Envelope{Kind: envelope.Reply, Ref: request.Ref, Session: session, Node: far, Conn: 2, FromTopic: "rooms:a",
+			Flags: envelope.FlagJoined | envelope.FlagAttached | envelope.FlagState, Event: "ok"})
+		if sent := next.Drain(); len(sent) > 0 {
+			t.Errorf("the new owner has sent %+v, want nothing", sent)
+		}
+
+		for range 2 {
+			next.Post(*envelope.Pack("", &membership.AskMember{Topic: "rooms:a", HeldConn: 2}))
+		}
 		if calls := next.routedOfKind(envelope.Call); len(calls) != 1 || !membership.IsStateRequest(&calls[0].Envelope) {
 			t.Errorf("calls of the new owner = %+v, want one request for the state", calls)
 		}

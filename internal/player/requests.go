@@ -123,10 +123,8 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		p.notifyPartOfLeave(w, e.FromTopic)
 	}
 
-	switch {
-	case p.isReplyToLostStateRequest(e):
-		p.repairTopic(w, e.FromTopic, e.Conn)
-	case e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session:
+	awaitsState := e.Flags.Has(envelope.FlagState) // the push "state" releases the stream, also if a former owner has made this request
+	if e.Flags.Has(envelope.FlagAttached) && !awaitsState && p.session != nil && p.session.id == e.Session {
 		p.releaseHeldPushesAfterReply(e.FromTopic, a.Payload)
 	}
 

@@ -65,17 +65,10 @@ func (p *Entity) repairTopic(w *shard.Worker, topic string, conn uint64) {
 	if !s.isMemberOf(topic) || s.conn != conn || s.resume != nil {
 		return
 	}
-	if _, leaving := s.pendingJoinsAndLeaves(); !slices.Contains(leaving, topic) {
+	isRequested := slices.ContainsFunc(s.openCalls, func(o openCall) bool { return o.stateTopic == topic })
+	if _, leaving := s.pendingJoinsAndLeaves(); !isRequested && !slices.Contains(leaving, topic) {
 		p.requestTopicState(w, topic)
 	}
-}
-
-// isReplyToLostStateRequest reports whether a reply is for a state request of the player's former owner. Such requests are not replicated,
-// and after a start from the store many players move while their clients wait for a state.
-func (p *Entity) isReplyToLostStateRequest(e *envelope.Envelope) bool {
-	isForTopic := func(o openCall) bool { return o.stateTopic == e.FromTopic }
-	isForSocket := p.session != nil && p.isFromSessionConn(e)
-	return e.Flags.Has(envelope.FlagState) && isForSocket && !slices.ContainsFunc(p.session.openCalls, isForTopic)
 }
 
 // sendTopicState sends a topic's state to the client. If the game cannot reply now, the client has to resume: without the state it would

@@ -368,6 +368,33 @@ func TestSimRemoval_EndsRejoin(t *testing.T) {
 	}
 }
 
+// Ann's player moves between WELCOME and her state. She must get it from the new owner, and not only after a timeout has closed her socket.
+func TestSimState_SurvivesMove(t *testing.T) {
+	for name, isLost := range map[string]func(*envelope.Envelope) bool{
+		"the request is lost": membership.IsStateRequest,
+		"the reply is lost":   func(e *envelope.Envelope) bool { return e.Kind == envelope.Reply && e.Flags.Has(envelope.FlagState) },
+		"the state is lost":   func(e *envelope.Envelope) bool { return e.Kind == envelope.Out && e.Flags.Has(envelope.FlagState) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				s := w.startDen(3, 0)
+				hasState := false
+				s.ann.onPush = func(push wire.Push) { hasState = hasState || string(push.Event) == "state" }
+				w.drops = isLost
+				s.ann.disconnect(0)
+				delete(s.ann.offsets, s.ann.topic)
+				s.ann.connect(s.gateway)
+				socket := s.ann.conn
+				w.expectNever(300*time.Millisecond, "the scenario has not lost the state", func() bool { return hasState })
+
+				w.drops = nil
+				s.owner.cordon(true)
+				w.expect(2*time.Second, "the state on the same socket", func() bool { return hasState && s.ann.conn == socket })
+			})
+		})
+	}
+}
+
 // The reports of one node are lost. That is stuck work, and must not stop the repairs between the other two.
 func TestSimAudit_DoesNotWaitForOtherOwners(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
