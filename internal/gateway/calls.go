@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"math/bits"
 	"slices"
 	"sync"
 	"time"
@@ -285,11 +286,12 @@ func (c *openCalls) markAllLost() {
 	}
 }
 
-// A call is sent again when 32, 64 and 96 later calls have their replies, as in TCP's fast retransmit. If its own reply was lost, the owner
-// must get it while that reply is among the 128 that it caches. A timer is too slow for a client that calls often.
+// A call is sent again when 8, 16, 32 and 64 later calls have their replies, as in TCP's fast retransmit. If its own reply was lost, the
+// owner must get it while it still caches that reply, and the gateway does not know how many it caches. The other half of the cache is for
+// the calls that come before the next sweep. A timer is too slow for a client that calls often.
 const (
-	overtakesPerResend = 32
-	lastOvertake       = 3 * overtakesPerResend
+	firstOvertake = resend.MinCachedReplies / 2
+	lastOvertake  = resend.MaxCachedReplies / 2
 )
 
 func (call *openCall) countOvertake() {
@@ -297,7 +299,8 @@ func (call *openCall) countOvertake() {
 		return
 	}
 	call.overtakenBy++
-	if call.overtakenBy%overtakesPerResend == 0 && call.transit != inBacklog {
+	hasDoubled := call.overtakenBy >= firstOvertake && bits.OnesCount8(call.overtakenBy) == 1
+	if hasDoubled && call.transit != inBacklog {
 		call.transit = overtaken
 	}
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -27,20 +28,29 @@ func TestCall_RetriedAfterMove(t *testing.T) {
 	}
 }
 
-// The reply to the first call is lost, and the client goes on. The owner would soon drop that reply from its cache.
+// The reply to the first call is lost, and the client goes on. While memory is short, the owner caches it only for 16 more calls.
+// If the call is merely deferred, it must not be resent for as long as the client keeps calling.
 func TestCall_ResentWhenOvertaken(t *testing.T) {
 	var c openCalls
 	now := time.Now()
 	c.admitBytes(now, calls(1), nil)
+	var resentAfter []uint64
 	for overtakes := uint64(1); overtakes <= 300; overtakes++ {
 		c.admitBytes(now, calls(1+overtakes), nil)
 		c.closeAnsweredCalls(replies(1 + overtakes))
-		if isLost := c.detectLoss(now, resend.Path{}); isLost != slices.Contains([]uint64{32, 64, 96}, overtakes) {
-			t.Fatalf("detectLoss after %d later replies = %v", overtakes, isLost)
+		if c.detectLoss(now, resend.Path{}) {
+			resentAfter = append(resentAfter, overtakes)
 		}
 		for _, batch := range c.collectBacklog() {
+			if !bytes.Equal(batch.frames, calls(1)) {
+				t.Fatalf("after %d later replies the gateway resends %x, want only the first call", overtakes, batch.frames)
+			}
 			c.markSent(batch.frames)
 		}
+	}
+
+	if want := []uint64{8, 16, 32, 64}; !slices.Equal(resentAfter, want) {
+		t.Errorf("the call is resent after %v later replies, want %v", resentAfter, want)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"gamed/internal/base/budget"
 	"gamed/internal/entity"
 	"gamed/internal/shard"
+	"gamed/internal/shard/resend"
 )
 
 // While the memory budget limits an address, each of its players has a ceiling. A player who reaches it first drops its history, which is
@@ -15,7 +16,7 @@ const (
 	ceilingSlack = 1 << 10 // bytes that a player may add if it was larger than budget.Allowance when the limit began
 
 	// A short history has this many of the newest replies, and this many bytes of the newest pushes.
-	shortHistoryReplies   = 16
+	shortHistoryReplies   = resend.MinCachedReplies
 	shortHistoryPushBytes = 1 << 10
 )
 

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"gamed/internal/shard/resend"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -14,7 +15,7 @@ import (
 const MaxOpenCalls = 64
 
 const (
-	maxCachedReplies      = 128 // the most replies that a session caches
+	maxCachedReplies      = resend.MaxCachedReplies
 	maxCachedRefusalBytes = 256 // bytes of a rejection that is cached with its text
 	maxRetryRefs          = 256 // the most refs in replyCache.retryRefs
 )

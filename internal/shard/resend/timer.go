@@ -17,6 +17,12 @@ import (
 	"gamed/internal/base/timing"
 )
 
+// A player's owner caches this many replies for calls that are sent again. A gateway must resend a call before its reply is evicted.
+const (
+	MaxCachedReplies = 128
+	MinCachedReplies = 16 // while memory is short
+)
+
 // Pace selects the backoff of a conversation.
 type Pace uint8
 
