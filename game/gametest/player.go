@@ -48,11 +48,17 @@ func (w *World) Player(name string) *Player {
 		w.tb.Fatalf("gametest: %q is not a valid player name", name)
 	}
 
+	p := w.addPlayer(name)
+	p.Resume()
+	return p
+}
+
+// addPlayer returns a new player who has not logged in yet.
+func (w *World) addPlayer(name string) *Player {
 	p := &Player{world: w, login: name, name: name, role: part.AnyRole,
 		lastPushes: map[string]game.Payload{}, lastReplies: map[string]game.Payload{},
 		calls: map[uint64]*Pending{}, offsets: map[string]uint64{}, mirrors: map[string]*delta.Mirror{}}
 	w.players[name] = p
-	p.Resume()
 	return p
 }
 

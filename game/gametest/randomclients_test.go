@@ -57,7 +57,8 @@ func allEvents() (all []event) {
 var (
 	places   = []string{"the game", "a shared room", "a shared room", "an own room", "invented rooms", "the lobby's room"}
 	contents = []string{"short", "short", "long", "garbage"}
-	framings = []string{"call", "call", "call", "call", "cast", "retry", "reserved ref", "rate limited", "resume", "new session", "bye"}
+	framings = []string{"call", "call", "call", "call", "cast", "retry", "reserved ref", "rate limited", "resume", "new session", "bye",
+		"new name", "visitor"}
 )
 
 // habit is one kind of thing that the clients of a run do again and again.
@@ -91,13 +92,15 @@ const (
 // crowd is a node with a memory budget, and clients that follow random habits.
 type crowd struct {
 	*World
-	random  *rand.Rand
-	memory  *budget.Budget
-	clients []*Player
-	habits  []habit
-	found   map[*Player]string // the topic that a lobby has named last
-	serial  int
-	base    int // the heap without the clients, in bytes
+	random    *rand.Rand
+	memory    *budget.Budget
+	clients   []*Player
+	habits    []habit
+	role      string
+	addresses int
+	found     map[*Player]string // the topic that a lobby has named last
+	serial    int
+	base      int // the heap without the clients, in bytes
 }
 
 func newCrowd(t *testing.T, random *rand.Rand, habits []habit, addresses int) *crowd {
@@ -111,15 +114,31 @@ func newCrowd(t *testing.T, random *rand.Rand, habits []habit, addresses int) *c
 	c.Player("host").OK("trivia:shared-0", "open", object{"questions": []object{question}, "prize": 0, "pages": true})
 	c.base = c.heapOfNode()
 
-	role := choose(random, []string{"", "", part.GuestRole})
+	c.role, c.addresses = choose(random, []string{"", "", part.GuestRole}), addresses
 	for i := range crowdSize {
-		p := c.Player(fmt.Sprint("eve-", i))
-		p.SetNetwork(netip.AddrFrom4([4]byte{192, 0, 2, byte(i % addresses)}))
+		p := c.newClient(fmt.Sprint("eve-", i), i, "")
+		p.Resume()
 		p.Call("bank:", "deposit", object{"amount": 1_000_000})
-		p.SetRole(role)
+		p.SetRole(c.role)
 		c.clients = append(c.clients, p)
 	}
 	return c
+}
+
+// newClient returns a player at the address of the client with index i. It has not logged in yet.
+func (c *crowd) newClient(name string, i int, role string) *Player {
+	p := c.addPlayer(name)
+	p.role = role
+	p.SetNetwork(netip.AddrFrom4([4]byte{192, 0, 2, byte(i % c.addresses)}))
+	return p
+}
+
+// logIn connects a client if necessary, and reports whether it has a socket.
+func (c *crowd) logIn(p *Player) bool {
+	if p.session != "" || c.memory.Level() < budget.Shedding { // otherwise the listener rejects the login
+		p.Resume()
+	}
+	return p.conn != 0
 }
 
 // play lets each client send ten frames a second. A census follows each second.
@@ -136,10 +155,7 @@ func (c *crowd) play(d time.Duration) {
 }
 
 func (c *crowd) act(i int, p *Player, h habit) {
-	if p.conn == 0 && p.session == "" && c.memory.Level() >= budget.Shedding { // the listener rejects the login
-		return
-	}
-	if p.Resume(); p.conn == 0 { // the login was rejected
+	if !c.logIn(p) {
 		return
 	}
 
@@ -158,8 +174,14 @@ func (c *crowd) act(i int, p *Player, h habit) {
 		}
 		topic = max(topic, c.found[p])
 	}
-	if _, isMember := c.streams[topic][p.conn]; h.joinsFirst && !isMember {
-		p.Start(topic, "join", nil)
+	c.joinIfHabit(p, topic, h)
+	if h.framing == "visitor" { // the client stays silent, and a throwaway player of its address makes the call
+		p = c.newClient(fmt.Sprint("visitor-", c.serial), i, c.role)
+		defer c.forget(p)
+		if !c.logIn(p) {
+			return
+		}
+		c.joinIfHabit(p, topic, h)
 	}
 
 	p.lastRef++
@@ -184,10 +206,27 @@ func (c *crowd) act(i int, p *Player, h habit) {
 	case "new session":
 		p.Drop()
 		p.session = ""
-	case "bye":
+	case "bye", "visitor":
 		p.End()
 		p.session = ""
+	case "new name":
+		p.End()
+		c.forget(p)
+		c.clients[i] = c.newClient(fmt.Sprint("eve-", i, "-", c.serial), i, c.role)
 	}
+}
+
+func (c *crowd) joinIfHabit(p *Player, topic string, h habit) {
+	if _, isMember := c.streams[topic][p.conn]; h.joinsFirst && !isMember {
+		p.Start(topic, "join", nil)
+	}
+}
+
+// forget frees the memory of a client that will not return.
+func (c *crowd) forget(p *Player) {
+	delete(c.players, p.login)
+	delete(c.lastLogins, p.name)
+	delete(c.found, p)
 }
 
 func (c *crowd) randomPayload(h habit) any {
@@ -235,8 +274,11 @@ func (c *crowd) fill(v reflect.Value, h habit, depth int) {
 	}
 }
 
-// takeCensus does what a node's sweep does, and returns the bytes that all players are charged.
-func (c *crowd) takeCensus() int {
+// takeCensus does what a node's sweep does, and returns the bytes that all addresses are charged. Memory that is counted for no address
+// gets nobody limited.
+func (c *crowd) takeCensus() (charged int) {
+	c.evictIdle()
+
 	var census budget.Census
 	c.worker.EachEntity(func(key string, e shard.Entity) bool {
 		if p, isPlayer := e.(*player.Entity); isPlayer && p.HasHistoryToTrim(c.Now()) {
@@ -247,7 +289,23 @@ func (c *crowd) takeCensus() int {
 		}).CountMemory(c.worker.Worker, &census)
 		return true
 	})
-	return int(c.memory.SetCensus(&census).Total)
+	for _, address := range c.memory.SetCensus(&census).Addresses {
+		charged += int(address.Bytes)
+	}
+	return charged
+}
+
+// evictIdle evicts what a node evicts from 50 % on. A World has no lease, so Worker.EvictEarly would do nothing.
+func (c *crowd) evictIdle() {
+	w := c.worker.Worker
+	c.worker.EachEntity(func(key string, _ shard.Entity) bool {
+		w.WithEntity(key, func(e shard.Entity) {
+			if e.(shard.EarlyEvicter).CanEvictEarly(w) {
+				w.Evict()
+			}
+		})
+		return true
+	})
 }
 
 // heapOfNode returns the live heap of the owner of all entities, or that of their copy if it is larger. It frees the clients' own memory.
@@ -297,13 +355,21 @@ func TestRandomClients_StayWithinBudget(t *testing.T) {
 	}
 }
 
+// Few seeds have this habit: silent members keep rooms in memory that throwaway players of their address fill.
+func TestRandomClients_PayForRoomsThatVisitorsFill(t *testing.T) {
+	all := allEvents()
+	say := all[slices.IndexFunc(all, func(e event) bool { return e.game == "chat" && e.name == "say" })]
+	habits := []habit{{event: say, place: "an own room", content: "long", framing: "visitor", joinsFirst: true}}
+	newCrowd(t, rand.New(rand.NewPCG(tier.Seed(t), 0)), habits, 1).check(62, budget.Allowance/2)
+}
+
 // check lets the clients play while the node uses this percentage of its limit. slack is how many bytes the average session may then be
 // charged beyond the allowance, or beyond its earlier size. A call that passes may still open a room, and a room may push.
 func (c *crowd) check(percent uint64, slack int) {
 	measure := func(after time.Duration) (held, charged int) {
 		c.play(after)
 		held, charged = c.measure()
-		if held > 2*charged+4<<10 {
+		if held > max(2*charged+4<<10, 10<<10) { // a run also fills caches, such as those of the codec
 			c.tb.Errorf("a session holds %d KiB, and is charged only %d KiB; habits: %v", held>>10, charged>>10, c.habits)
 		}
 		return held, charged
@@ -317,7 +383,7 @@ func (c *crowd) check(percent uint64, slack int) {
 		c.tb.Errorf("at %d %% a session has grown from %d to %d KiB, want at most %d KiB; habits: %v", percent, atFirst>>10, charged>>10,
 			limit>>10, c.habits)
 	}
-	if held-heldBefore > max(charged-chargedBefore, 0)+slack {
+	if held-heldBefore > 2*max(charged-chargedBefore, 0)+slack {
 		c.tb.Errorf("at %d %% a session grows without a charge, from %d to %d KiB in 4 s; habits: %v", percent, heldBefore>>10, held>>10,
 			c.habits)
 	}

@@ -15,6 +15,7 @@ func TestFormats(t *testing.T) {
 
 func TestMemoryReport_LargeArrives(t *testing.T) {
 	sent := budget.Report{Players: 3, Total: 4, Addresses: []budget.Consumer{{Name: "192.0.2.1", Bytes: 5}}}
+	sent.Orphaned = []budget.Consumer{{Name: "ann", Bytes: 6}}
 	for i := range int64(5000) {
 		sent.InRooms = append(sent.InRooms, budget.Consumer{Name: "eve", Bytes: i})
 	}

@@ -41,15 +41,16 @@ type memoryReport struct {
 	Addresses []budget.Consumer `msgpack:"addresses"`
 	InRooms   []budget.Consumer `msgpack:"in_rooms"`
 	Sites     []budget.Consumer `msgpack:"sites,omitempty"`
+	Orphaned  []budget.Consumer `msgpack:"orphaned,omitempty"`
 }
 
 // Kind implements envelope.Message.
 func (*memoryReport) Kind() envelope.Kind { return envelope.Census }
 
 func newMemoryReport(r budget.Report) *memoryReport {
-	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: r.Addresses, InRooms: r.InRooms, Sites: r.Sites}
+	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: r.Addresses, InRooms: r.InRooms, Sites: r.Sites, Orphaned: r.Orphaned}
 }
 
 func (m *memoryReport) toReport() budget.Report {
-	return budget.Report{Players: m.Players, Total: m.Total, Addresses: m.Addresses, InRooms: m.InRooms, Sites: m.Sites}
+	return budget.Report{Players: m.Players, Total: m.Total, Addresses: m.Addresses, InRooms: m.InRooms, Sites: m.Sites, Orphaned: m.Orphaned}
 }

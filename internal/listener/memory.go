@@ -118,5 +118,5 @@ func (c *Conn) countAndLimitBuffers(census *budget.Census) {
 	if c.tls != nil {
 		bytes += tlsStateBytes
 	}
-	census.AddSocket(address, bytes)
+	census.AddToAddress(address, bytes)
 }

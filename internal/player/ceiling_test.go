@@ -262,6 +262,25 @@ func TestSize_CountsRoomsAfterSessionHasEnded(t *testing.T) {
 	})
 }
 
+// Ann is the last member of a room that others have filled.
+func TestSize_OrphanedBytesCountOnlyForAddress(t *testing.T) {
+	const orphaned = 1 << 20
+	for role, isCharged := range map[string]bool{"": true, "host": false} {
+		runFrom(t, ordinaryAddress, role, func(t *testing.T, r *rig, _ string) {
+			var ofRooms, ofPlayers budget.Census
+			ofRooms.AddOrphanedShare("ann", orphaned)
+			r.deps.Memory.SetCensus(&ofRooms)
+			r.useMemory(85)
+			wantN(t, r.call(1, 1, "probe:new", "add", nil), 1)
+
+			r.entity(func(w *shard.Worker, p *Entity) { p.CountMemory(w, &ofPlayers) })
+			if got := r.deps.Memory.SetCensus(&ofPlayers).Addresses[0].Bytes; got > orphaned != isCharged {
+				t.Errorf("role %q: the address is charged %d bytes, want the orphaned ones included = %v", role, got, isCharged)
+			}
+		})
+	}
+}
+
 // A node has taken over a partition from the store, and postponed a session whose client only listens.
 func TestExpireSession_SparesSocketOfLiveGateway(t *testing.T) {
 	for _, isGatewayAlive := range []bool{true, false} {

@@ -84,6 +84,9 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	switch bytes := p.heldBytes(w.Now()); {
 	case p.session != nil:
 		census.AddSession(p.session.identity.Network, bytes)
+		if !entity.IsPrivileged(p.session.role) { // a host who waits in a large show must not get the hall's address limited
+			census.AddToAddress(p.session.identity.Network, p.deps.Memory.OrphanedBytes(p.Name()))
+		}
 	case p.footprint != nil:
 		census.AddPlayer(p.footprint.lastAddress, bytes)
 	default:

@@ -15,10 +15,18 @@ import (
 
 // A room's memory is charged to the players who have written to it, in proportion to their bytes. So an attacker's rooms are charged to the
 // attacker, and a show with a large audience to nobody in particular.
+//
+// What no present member has written is orphaned: its writer has left and may have no address any more, or the room has been restored. The
+// members keep it in memory, so their addresses are charged equal shares of it.
 
 const (
-	roomBytes  = 2 << 10 // about what an empty room holds
-	maxWriters = 1024    // limit on tracked players; further ones write too small a share to matter
+	roomBytes   = 2 << 10 // about what an empty room holds
+	maxWriters  = 1024    // limit on tracked players; further ones write too small a share to matter
+	writerBytes = 64      // a tracked player, with its name
+
+	// A member's share of orphaned bytes counts from this size on, which is what a membership is charged anyway. So a census does not visit
+	// the members of a large audience.
+	minOrphanedShare = 1 << 10
 
 	// Under memory pressure, a room that has been idle for quietAfter keeps only shortHistoryBytes of its pushes. A client that has missed
 	// more gets the state.
@@ -49,20 +57,39 @@ func (r *Entity) chargeSender(e *envelope.Envelope) {
 	}
 }
 
-// CountMemory adds the room's memory to census, divided among the players who have written to the room. Views that wait
-// for slow members are charged to those.
+// CountMemory adds the room's memory to census. Views that wait for slow members are charged to those.
 func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
 	r.countTransfers(census)
-	if r.writers == nil || r.game == nil {
+	if r.game == nil {
 		return
 	}
 
 	held := r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
+	orphaned := roomBytes + held
+	if r.writers != nil {
+		orphaned += writerBytes*len(r.writers.byPlayer) - r.countWriters(census, held)
+	}
+
+	if share := orphaned / max(r.members.Len(), 1); share >= minOrphanedShare {
+		for player := range r.members.Each {
+			census.AddOrphanedShare(player, share)
+		}
+	}
+}
+
+// countWriters divides the room's bytes among its writers, and returns how many of them go to members. A writer who is not a member is
+// charged too. Otherwise it could fill the rooms of others for free.
+func (r *Entity) countWriters(census *budget.Census, held int) (ofMembers int) {
 	held = roomBytes + min(held, 2*r.writers.total) // do not charge them for the room's earlier state
 	heldPerByte := float64(held) / float64(r.writers.total)
 	for player, written := range sched.Range(r.writers.byPlayer) {
-		census.AddRoomShare(player, int(heldPerByte*float64(written)))
+		share := int(heldPerByte * float64(written))
+		census.AddRoomShare(player, share)
+		if r.members.Has(player) {
+			ofMembers += share
+		}
 	}
+	return ofMembers
 }
 
 // HasHistoryToTrim reports whether TrimHistory would free memory.

@@ -17,12 +17,13 @@ type Census struct {
 	total     int64
 	byNetwork map[netip.Prefix]holding
 	inRooms   map[string]int64 // by player
+	orphaned  map[string]int64 // by player
 }
 
 // AddPlayer counts a player with all that it holds, in rooms too. address is not valid if it is unknown.
 func (c *Census) AddPlayer(address netip.Addr, bytes int) {
 	c.players++
-	c.AddSocket(address, bytes)
+	c.AddToAddress(address, bytes)
 }
 
 // AddSession is AddPlayer for a player with a session, which may grow to the Allowance whatever the budget decides.
@@ -31,8 +32,8 @@ func (c *Census) AddSession(address netip.Addr, bytes int) {
 	c.add(address, holding{bytes: int64(bytes), unspent: int64(max(Allowance-bytes, 0))})
 }
 
-// AddSocket counts the buffers of a socket.
-func (c *Census) AddSocket(address netip.Addr, bytes int) {
+// AddToAddress counts bytes that are part of no player's size, such as the buffers of a socket.
+func (c *Census) AddToAddress(address netip.Addr, bytes int) {
 	c.add(address, holding{bytes: int64(bytes)})
 }
 
@@ -51,6 +52,12 @@ func (c *Census) AddRoomShare(player string, bytes int) {
 	c.inRooms = addTo(c.inRooms, player, int64(bytes))
 }
 
+// AddOrphanedShare is AddRoomShare for bytes that the player has not written, but keeps in memory as a member. They count only for its
+// address. Otherwise anybody could fill Ann's room, and get her calls rejected.
+func (c *Census) AddOrphanedShare(player string, bytes int) {
+	c.orphaned = addTo(c.orphaned, player, int64(bytes))
+}
+
 // Merge adds another census.
 func (c *Census) Merge(other *Census) {
 	c.players += other.players
@@ -60,6 +67,9 @@ func (c *Census) Merge(other *Census) {
 	}
 	for player, bytes := range sched.Range(other.inRooms) {
 		c.inRooms = addTo(c.inRooms, player, bytes)
+	}
+	for player, bytes := range sched.Range(other.orphaned) {
+		c.orphaned = addTo(c.orphaned, player, bytes)
 	}
 }
 
@@ -80,6 +90,7 @@ type Report struct {
 	Addresses      []Consumer // IPv4 addresses, and the first addresses of IPv6 /64 networks
 	Sites          []Consumer // IPv6 /56 networks, with their prefix length
 	InRooms        []Consumer // players
+	Orphaned       []Consumer // players, see Census.AddOrphanedShare
 }
 
 // Consumer is a player, an address or a site, with the bytes that it holds.
@@ -122,7 +133,7 @@ func largestConsumers(all []Consumer, n int) []Consumer {
 }
 
 func (c *Census) report() Report {
-	var addresses, sites, players []Consumer
+	var addresses, sites []Consumer
 	for network, h := range sched.Range(c.byNetwork) {
 		switch {
 		case h.bytes < minReportedBytes:
@@ -132,14 +143,19 @@ func (c *Census) report() Report {
 			addresses = append(addresses, h.consumer(network))
 		}
 	}
-	for player, bytes := range sched.Range(c.inRooms) {
+
+	return Report{Players: c.players, Total: c.total, Addresses: largestConsumers(addresses, maxReportedAddresses),
+		Sites: largestConsumers(sites, maxReportedAddresses), InRooms: largestPlayers(c.inRooms), Orphaned: largestPlayers(c.orphaned)}
+}
+
+func largestPlayers(bytesByPlayer map[string]int64) []Consumer {
+	var players []Consumer
+	for player, bytes := range sched.Range(bytesByPlayer) {
 		if bytes >= minReportedBytes {
 			players = append(players, Consumer{Name: player, Bytes: bytes})
 		}
 	}
-
-	return Report{Players: c.players, Total: c.total, Addresses: largestConsumers(addresses, maxReportedAddresses),
-		Sites: largestConsumers(sites, maxReportedAddresses), InRooms: largestConsumers(players, maxReportedPlayers)}
+	return largestConsumers(players, maxReportedPlayers)
 }
 
 // SetCensus records the newest census of this node, and ranks the consumers of the cluster anew. It returns the report for the other nodes.
@@ -220,6 +236,7 @@ type ranking struct {
 	large       map[netip.Prefix]holding // the large addresses and sites. Their unspent bytes are those on one node
 	mostUnspent int64                    // of any of them
 	inRooms     map[string]int64
+	orphaned    map[string]int64
 }
 
 // holders is the number of nodes that have each session in memory, by default.
@@ -243,6 +260,9 @@ func rankConsumers(reports []nodeState, smallestLimit uint64) *ranking {
 
 		for _, c := range report.InRooms {
 			r.inRooms = addTo(r.inRooms, c.Name, c.Bytes)
+		}
+		for _, c := range report.Orphaned {
+			r.orphaned = addTo(r.orphaned, c.Name, c.Bytes)
 		}
 		for _, c := range slices.Concat(report.Addresses, report.Sites) {
 			if network := parseNetwork(c.Name); network.IsValid() {
@@ -281,6 +301,9 @@ const (
 
 // BytesInRooms returns what the rooms of all nodes hold for a player, by the last census.
 func (b *Budget) BytesInRooms(player string) int { return int(b.ranking.Load().inRooms[player]) }
+
+// OrphanedBytes returns the sum of a player's shares of Census.AddOrphanedShare on all nodes, by the last census.
+func (b *Budget) OrphanedBytes(player string) int { return int(b.ranking.Load().orphaned[player]) }
 
 // IsLargeAddress reports whether an address or its site is one of the largest consumers, by the last census.
 func (b *Budget) IsLargeAddress(address netip.Addr) bool {
