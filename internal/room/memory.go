@@ -107,9 +107,10 @@ func (r *Entity) TrimHistory(w *shard.Worker) {
 // CanEvictEarly implements shard.EarlyEvicter. A room without state evicts itself as soon as nobody needs its last replies.
 func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasLastingState() && r.CanEvict(w) }
 
-// OnlyAwaitsMembers reports whether a stored room is active only because it has members, and is so small that any message can load it.
+// OnlyAwaitsMembers reports whether a stored room is active only because it has members. Its size does not matter: a session that
+// ends retries its Leave until there is memory to load the room.
 func OnlyAwaitsMembers(s state.Sections) bool {
-	if !s.HasPrefix(state.MemberPrefix) || s.Footprint() > budget.Allowance {
+	if !s.HasPrefix(state.MemberPrefix) {
 		return false
 	}
 

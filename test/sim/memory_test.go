@@ -175,10 +175,30 @@ func TestSimHost_LoadsShowWhileMemoryIsShort(t *testing.T) {
 	})
 }
 
-func (w *world) countPlayersInMemory() int {
-	keys := slices.DeleteFunc(w.keysInMemory(), func(key string) bool { return !strings.HasPrefix(key, envelope.PlayerPrefix) })
+func (w *world) countInMemory(prefix string) int {
+	keys := slices.DeleteFunc(w.keysInMemory(), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 	slices.Sort(keys)
 	return len(slices.Compact(keys))
+}
+
+func (w *world) countPlayersInMemory() int { return w.countInMemory(envelope.PlayerPrefix) }
+
+func (w *world) leakMemory(percent int) {
+	for _, d := range w.disks {
+		d.gray.leakedPercent = percent
+	}
+}
+
+// restartWithLeak cuts the power, and starts all nodes with less memory. The clients stay away.
+func (w *world) restartWithLeak(percent int, phones []*phone) {
+	w.run(5*time.Second, nil)
+	w.do("cut-power")
+	for _, p := range phones {
+		p.disconnect(time.Hour)
+	}
+	w.leakMemory(percent)
+	w.startDeadNodes()
+	w.run(time.Minute, nil)
 }
 
 // The power fails, and the nodes start while memory is short. Two clients return, and the others never do.
@@ -191,17 +211,7 @@ func TestSimStart_PostponesSessionsWhileMemoryIsShort(t *testing.T) {
 			p.topic = fmt.Sprint("chat:corner-", i)
 		}
 		w.callAll("join", nil, phones...)
-		w.run(5*time.Second, nil)
-
-		w.do("cut-power")
-		for _, p := range phones {
-			p.disconnect(time.Hour)
-		}
-		for _, d := range w.disks {
-			d.gray.leakedPercent = 25
-		}
-		w.startDeadNodes()
-		w.run(time.Minute, nil)
+		w.restartWithLeak(25, phones)
 		if loaded := w.countPlayersInMemory(); loaded > 0 {
 			w.fail("%d sessions are in memory, want all to wait in the store", loaded)
 		}
@@ -238,20 +248,46 @@ func TestSimStart_LoadsMembersOfShowWhileTheyFit(t *testing.T) {
 			w.buildCluster(3, 0, true, "files")
 			phones := w.addGuests(netip.MustParseAddr("192.0.2.1"), "fan", "trivia:unopened", fans)
 			w.callAll("join", nil, phones...)
-			w.run(5*time.Second, nil)
-
-			w.do("cut-power")
-			for _, p := range phones {
-				p.disconnect(time.Hour)
-			}
-			for _, d := range w.disks {
-				d.gray.leakedPercent = leakedPercent
-			}
-			w.startDeadNodes()
-			w.run(time.Minute, nil)
+			w.restartWithLeak(leakedPercent, phones)
 			if loaded := w.countPlayersInMemory(); loaded != want {
 				w.fail("%d members are in memory after a leak of %d %%, want %d", loaded, leakedPercent, want)
 			}
 		})
 	}
+}
+
+// A room above 16 KiB cannot be loaded from 70 % on. The sessions expire meanwhile, and their rooms learn it when there is memory again.
+func TestSimStart_PostponesLargeRooms(t *testing.T) {
+	seeds(t, 1, 5, func(w *world) {
+		w.memoryLimit = 8 << 20
+		w.buildCluster(3, 0, true, "files")
+		phones := w.addGuests(netip.MustParseAddr("192.0.2.1"), "fan", "chat:own", 10)
+		for i, p := range phones {
+			p.topic = fmt.Sprint("chat:own-", i)
+		}
+		w.callAll("join", nil, phones...)
+		for range 12 {
+			w.callAll("say", map[string]any{"text": strings.Repeat("x", 2000)}, phones...)
+		}
+
+		w.restartWithLeak(45, phones)
+		if loaded := w.countInMemory(envelope.RoomKey("chat:own")); loaded > 0 {
+			w.fail("%d idle rooms are in memory, want all to wait in the store", loaded)
+		}
+
+		w.run(w.sessionTTL+timing.DisplacedGrace, nil)
+		if waiting := w.countPlayersInMemory(); waiting != len(phones) {
+			w.fail("%d players wait to leave their rooms, want %d", waiting, len(phones))
+		}
+		w.leakMemory(0)
+		w.run(30*time.Second, nil)
+		for i, p := range phones {
+			visitor := w.addPhone(fmt.Sprint("visitor", i), p.topic, 0)
+			if count := new(w.callAll("join", nil, visitor)[0].Fields()).Int("count"); count != 1 {
+				w.fail("%s has %d members, want only the visitor", p.topic, count)
+			}
+			visitor.leave(true)
+			p.leave(true)
+		}
+	})
 }
