@@ -99,7 +99,7 @@ func DerivedPushes[S, T any](f func(s S, c *game.PlayerContext, since, now *T)) 
 }
 
 // Settle declares that the part needs no further [Standing], for example because its show is over and paid. Call it in [OnStanding]: it
-// holds until the next standing arrives, and is not persisted.
+// holds until the next standing arrives.
 //
 // A part that follows its room from outside normally keeps its player in memory. A settled one lets the player be evicted. It then misses
 // standings and [Query], and its additions to rounds no longer count. [Scan] loads it again, as does any message or timer, and it gets the

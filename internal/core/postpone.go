@@ -40,7 +40,7 @@ type postponer struct {
 }
 
 // postpone implements replica.StoreWriterOptions.Postpone.
-func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
+func (p *postponer) postpone(key string, s state.Sections) (alarm replica.Alarm, followedTopics []string) {
 	opt := &p.core.opt
 	_, isPlayer := envelope.PlayerOf(key)
 	isWaiting, followsRoom := room.OnlyAwaitsMembers(s), false
@@ -48,7 +48,7 @@ func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
 		isWaiting, followsRoom = player.OnlyAwaitsClient(s, opt.Games)
 	}
 	if !isWaiting || entity.HasWork(s) {
-		return 0
+		return 0, nil
 	}
 
 	now := time.Now()
@@ -59,22 +59,23 @@ func (p *postponer) postpone(key string, s state.Sections) replica.Alarm {
 
 	// A player's alarm means that its session has expired, so it cannot stand for an earlier timer too.
 	expiresAt := opt.Clock.Of(now).Add(opt.SessionTTL + timing.DisplacedGrace + p.backlog)
-	alarm := replica.NewAlarm(expiresAt, false)
+	alarm = replica.NewAlarm(expiresAt, false)
 	timer := entity.AlarmOf(s)
 	if p.hasRoom(followsRoom) || timer != 0 && timer < alarm {
 		p.loadedBytes += player.StoredBytes(s)
-		return 0
+		return 0, nil
 	}
 
 	if isPlayer {
 		p.backlog += time.Duration(player.StoredBytes(s)) * time.Second / time.Duration(opt.Memory.Share(expiryShare))
-		return alarm
+		followedTopics = player.SettledTopics(s) // the export of a finished show must find its contestants
+		return replica.NewAlarm(expiresAt, len(followedTopics) > 0), followedTopics
 	}
 	alarm = replica.NewAlarm(expiresAt.Add(postponedRoomDelay), false)
 	if timer != 0 {
-		return min(alarm, timer)
+		return min(alarm, timer), nil
 	}
-	return alarm
+	return alarm, nil
 }
 
 // hasRoom goes by estimates too, because no measurement shows the postponed rooms that a session loads when it ends.

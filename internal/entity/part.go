@@ -32,6 +32,7 @@ type Part struct {
 
 	// Only players use these.
 	Incarnation    part.Incarnation // of the room that the part belongs to; 0 if it has met none
+	SettledDigest  uint64           // of the Snapshot with which the part has settled, as it is persisted; 0: it has not settled
 	Standing       *Standing        // nil until the room has sent one. It is never persisted
 	PushedStanding *Standing        // the last Standing whose pushes the client got; nil if it may have missed some
 	CheckedAt      int64            // when the room last replied to a background check, in Unix nanoseconds

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"gamed/internal/base/sched"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
@@ -70,6 +72,7 @@ func (p *Entity) setBinding(pt *entity.Part, room part.Incarnation) {
 	pt.Incarnation = room
 	pt.Standing = nil
 	pt.IsSettled = false
+	pt.SettledDigest = 0
 	pt.PushedStanding = nil
 	p.local.Subscribers.Invalidate(pt.Topic)
 	p.storeBinding(pt)
@@ -115,10 +118,50 @@ func (p *Entity) setBindingStored(pt *entity.Part, isStored bool) {
 	}
 }
 
-func recordBinding(c *state.Change, pt *entity.Part) {
-	if pt.IsBindingStored {
-		c.Put(state.RoomOfPartPrefix+pt.Topic, wire.AppendUint(nil, uint64(pt.Incarnation)))
+// storeSettlement persists whether pt has settled, so that a start from the store can tell a finished show from a running one. It stores a
+// digest of the part's state, because 0.5.0 may play the next show without rewriting the section.
+func (p *Entity) storeSettlement(pt *entity.Part) {
+	var digest uint64
+	if pt.IsSettled {
+		digest = xxhash.Sum64(pt.Snapshot)
 	}
+	if digest != pt.SettledDigest {
+		pt.SettledDigest = digest
+		recordBinding(&p.local.Change, pt)
+	}
+}
+
+func recordBinding(c *state.Change, pt *entity.Part) {
+	if !pt.IsBindingStored {
+		return
+	}
+
+	section := wire.AppendUint(nil, uint64(pt.Incarnation))
+	if pt.SettledDigest != 0 {
+		section = wire.AppendUint(section, pt.SettledDigest)
+	}
+	c.Put(state.RoomOfPartPrefix+pt.Topic, section)
+}
+
+func parseBinding(section []byte) (room part.Incarnation, settledDigest uint64) {
+	c := wire.NewCursor(section)
+	incarnation, _ := c.Uint()
+	settledDigest, _ = c.Uint()
+	return part.Incarnation(incarnation), settledDigest
+}
+
+// SettledTopics returns the topics in which a stored player's part has settled, and has not changed since.
+func SettledTopics(s state.Sections) (topics []string) {
+	for name, section := range sched.Range(s) {
+		topic, isBinding := strings.CutPrefix(name, state.RoomOfPartPrefix)
+		if !isBinding {
+			continue
+		}
+		if _, digest := parseBinding(section); digest == xxhash.Sum64(s[state.PlayerPartPrefix+topic]) {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
 }
 
 func (p *Entity) loadBindings(sections state.Sections) {
@@ -131,7 +174,7 @@ func (p *Entity) loadBindings(sections state.Sections) {
 	for _, pt := range p.parts {
 		pt.Incarnation = part.LegacyIncarnation
 		if section := sections[state.RoomOfPartPrefix+pt.Topic]; section != nil {
-			pt.Incarnation = part.Incarnation(parseUint(section))
+			pt.Incarnation, pt.SettledDigest = parseBinding(section)
 			pt.IsBindingStored = true
 		}
 	}

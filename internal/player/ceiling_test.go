@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"gamed/internal/base/budget"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
@@ -315,6 +317,21 @@ func TestOnlyAwaitsClient_DependsOnMemberships(t *testing.T) {
 		}
 		if isWaiting, followsRoom := OnlyAwaitsClient(stored, games); !isWaiting || followsRoom == c.want {
 			t.Errorf("%s: OnlyAwaitsClient = %v, %v; want true, %v", name, isWaiting, followsRoom, !c.want)
+		}
+	}
+}
+
+// An owner of 0.5.0 changes a part without clearing the digest with which it had settled.
+func TestOnlyAwaitsClient_IgnoresOutdatedSettlement(t *testing.T) {
+	for snapshot, want := range map[string]bool{"has lost": true, "plays again": false} {
+		stored := state.Sections{
+			state.SessionSection:              (&session{id: "session"}).appendEncoded(nil),
+			state.TallyPrefix + "show:a\x001": {0},
+			state.PlayerPartPrefix + "show:a": []byte(snapshot),
+			state.RoomOfPartPrefix + "show:a": wire.AppendUint(wire.AppendUint(nil, 7), xxhash.Sum64String("has lost")),
+		}
+		if isWaiting, _ := OnlyAwaitsClient(stored, nil); isWaiting != want {
+			t.Errorf("OnlyAwaitsClient = %v for a player who %s, want %v", isWaiting, snapshot, want)
 		}
 	}
 }

@@ -65,6 +65,9 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 	if out.Changed {
 		pt.Commit(&p.local.Change, snapshot)
 	}
+	if pt.IsSettled || pt.SettledDigest != 0 {
+		p.storeSettlement(pt)
+	}
 	if out.Changed || out.MayChange || len(out.Effects) > 0 {
 		p.dirty |= dirtyState
 	}

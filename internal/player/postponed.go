@@ -2,26 +2,38 @@ package player
 
 import (
 	"slices"
+	"strings"
 
+	"gamed/internal/base/sched"
+	"gamed/internal/entity"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/store/state"
-	"gamed/protocol"
 )
 
 // OnlyAwaitsClient reports whether a stored player has a session, and no room needs it in memory. A contestant is needed: a room's tallies
-// and queries reach only players in memory. followsRoom means that the player is in a show, but has no stake in it yet.
+// and queries reach only players in memory. followsRoom means that the player is in a show, but has no open stake in it.
 func OnlyAwaitsClient(s state.Sections, games map[string]*part.Game) (isWaiting, followsRoom bool) {
 	session, _, hasSession := parseSession(s[state.SessionSection])
-	if !hasSession || s.HasPrefix(state.TallyPrefix) || IsNeededByRoom(s, games) {
+	if !hasSession || hasOpenStake(s, games) {
 		return false, false
 	}
+	return true, slices.ContainsFunc(session.topics, func(topic string) bool { return followsRoomIn(topic, games) })
+}
 
-	return true, slices.ContainsFunc(session.topics, func(topic string) bool {
-		name, id, _ := protocol.SplitTopic(topic)
-		g := games[name]
-		return g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom
+// hasOpenStake reports whether a part that has not settled has added to a tally, or has a timer and follows its room.
+func hasOpenStake(s state.Sections, games map[string]*part.Game) (isOpen bool) {
+	settled := SettledTopics(s)
+	for name := range sched.Range(s) {
+		round, isTally := strings.CutPrefix(name, state.TallyPrefix)
+		topic, _, _ := strings.Cut(round, "\x00")
+		isOpen = isOpen || isTally && !slices.Contains(settled, topic)
+	}
+	entity.StoredTimers(s).Each(func(t actor.Timer) {
+		isOpen = isOpen || followsRoomIn(t.Scope, games) && !slices.Contains(settled, t.Scope)
 	})
+	return isOpen
 }
 
 // leftRoomBytes is what it takes to load a room and leave it, with the messages and store writes. All restored sessions may end at once.

@@ -47,12 +47,15 @@ func (p *Entity) standingOfReply(w *shard.Worker, standing *membership.Standing)
 // queries and tallies reach only players in memory.
 func IsNeededByRoom(s state.Sections, games map[string]*part.Game) (isNeeded bool) {
 	entity.StoredTimers(s).Each(func(t actor.Timer) {
-		name, id, _ := protocol.SplitTopic(t.Scope)
-		g := games[name]
-		followsRoom := g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom
-		isNeeded = isNeeded || followsRoom || s.HasPrefix(state.TallyPrefix+t.Scope)
+		isNeeded = isNeeded || followsRoomIn(t.Scope, games) || s.HasPrefix(state.TallyPrefix+t.Scope)
 	})
 	return isNeeded
+}
+
+func followsRoomIn(topic string, games map[string]*part.Game) bool {
+	name, id, _ := protocol.SplitTopic(topic)
+	g := games[name]
+	return g != nil && g.TopicExists(id) && g.PlayerCapabilities(id).FollowsRoom
 }
 
 // unwrapJoinReply decodes a membership.JoinReply. It passes the room's standing to the player part, and returns the view of the room that

@@ -139,8 +139,11 @@ func (ps *Partitions) ensureAlarm(key string, a Alarm) (wasMissing bool) {
 
 // addScannedAlarms sets the alarms that the scan of the store has found. The followers learn that the scan is complete only when they have
 // caught up with these.
-func (p *partition) addScannedAlarms(found map[string]Alarm) {
+func (p *partition) addScannedAlarms(found map[string]Alarm, followedTopics map[string][]string) {
 	for key, a := range sched.Range(found) {
+		if a.needsEachOwner() {
+			p.owner.wakeUps.schedule(key, a, followedTopics[key])
+		}
 		p.alarms.set(key, a)
 	}
 	for i := 0; len(found) > 0 && i < len(p.owner.followers); i++ {
@@ -176,8 +179,8 @@ type wakeUpQueue struct {
 	due      []string
 	searchAt int64 // no further alarm is due before this time, in Unix milliseconds
 
-	// tried has the entities that each owner must load, and that have run under this one. The values are the topics that they follow,
-	// separated by spaces. They are interned, because all players of a show have the same.
+	// tried has the entities that each owner must load, and that this one has run or postponed. The values are the topics that they
+	// follow, separated by spaces. They are interned, because all players of a show have the same.
 	tried map[string]unique.Handle[string]
 }
 

@@ -183,12 +183,22 @@ func (p *partition) hasMemoryFor(r *Record, priority shard.LoadPriority) bool {
 }
 
 // isPostponedSession reports whether a record that has just been read is a player whose session the scan of the store has not loaded. No
-// player with a session is ever evicted, so its alarm is the time at which that session ends.
+// player with a session is ever evicted, so its alarm is the time at which that session ends. An alarm that is due only because the owner
+// is new does not count.
 func (p *partition) isPostponedSession(r *Record) bool {
 	alarm := p.alarms.byKey[r.key]
 	isJustRead := r.base == storedOnly && r.phase == inactive
-	hasAlarmOfScan := alarm != 0 && alarm != unknownTimers && !alarm.needsEachOwner()
+	hasAlarmOfScan := alarm != 0 && alarm != unknownTimers && !p.awaitsFirstLoad(r.key)
 	return isJustRead && hasAlarmOfScan && r.sections.Get(state.SessionSection) != nil
+}
+
+// awaitsFirstLoad reports whether each owner must load an entity once, and this one has not done so.
+func (p *partition) awaitsFirstLoad(key string) bool {
+	isTried := false
+	if p.owner != nil {
+		_, isTried = p.owner.wakeUps.tried[key]
+	}
+	return p.alarms.byKey[key].needsEachOwner() && !isTried
 }
 
 // reserveRecordForWorker keeps an entity's Record in memory for the worker that is about to run the entity. It reports whether there is
@@ -322,11 +332,11 @@ func (ps *Partitions) addRestoredRecord(partitionID uint16, owner *ownerState, f
 }
 
 // finishRestore records that the scan of the store is complete. alarms are those of the entities that it has not loaded.
-func (ps *Partitions) finishRestore(partitionID uint16, owner *ownerState, alarms map[string]Alarm) {
+func (ps *Partitions) finishRestore(partitionID uint16, owner *ownerState, alarms map[string]Alarm, followedTopics map[string][]string) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 	if p.owner == owner {
-		p.addScannedAlarms(alarms)
+		p.addScannedAlarms(alarms, followedTopics)
 		p.isRestored = true
 	}
 }

@@ -58,7 +58,8 @@ type StoreWriterOptions struct {
 	// AlarmOf returns the alarm of a stored entity that is not needed yet.
 	AlarmOf func(s state.Sections) Alarm
 	// Postpone returns an alarm for a needed entity that has to wait in the store, to save memory. With 0 it is loaded. It may be nil.
-	Postpone func(key string, s state.Sections) Alarm
+	// A scan of one of the followedTopics loads the entity too.
+	Postpone func(key string, s state.Sections) (alarm Alarm, followedTopics []string)
 	// Build brings an entity for which IsNeeded is true into memory, from its stored state. It must not block.
 	Build      func(key string)
 	Log        *slog.Logger
@@ -470,6 +471,7 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 		}
 
 		alarms := map[string]Alarm{}
+		followedTopics := map[string][]string{}
 		scan, cancel := context.WithTimeout(ctx, scanTimeout)
 		err := sw.opt.Store.Scan(scan, partitionID, func(r store.Record, damage error) error {
 			sw.ReportDamage(damage)
@@ -485,7 +487,8 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 				}
 				return nil
 			}
-			if alarm := sw.postpone(&r); alarm != 0 {
+			if alarm, topics := sw.postpone(&r); alarm != 0 {
+				followedTopics[r.Key] = topics
 				alarms[r.Key] = alarm
 				postponed++
 				return nil
@@ -504,7 +507,7 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 			continue
 		}
 
-		sw.partitions.finishRestore(partitionID, owner, alarms)
+		sw.partitions.finishRestore(partitionID, owner, alarms, followedTopics)
 		if entities > 0 && sw.partitions.opt.Memory.Level() >= budget.Critical {
 			wait.Sleep(ctx, restorePause)
 		}
@@ -522,9 +525,9 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 	}
 }
 
-func (sw *StoreWriter) postpone(r *store.Record) Alarm {
+func (sw *StoreWriter) postpone(r *store.Record) (alarm Alarm, followedTopics []string) {
 	if sw.opt.Postpone == nil {
-		return 0
+		return 0, nil
 	}
 	return sw.opt.Postpone(r.Key, r.Sections)
 }

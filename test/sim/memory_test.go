@@ -291,3 +291,77 @@ func TestSimStart_PostponesLargeRooms(t *testing.T) {
 		}
 	})
 }
+
+// The stake of these contestants is settled, so they wait in the store. The export must still have their rows.
+func TestSimStart_PostponesContestantsOfFinishedShow(t *testing.T) {
+	seeds(t, 1, 5, func(w *world) {
+		host, fans := w.finishShow()
+		w.callAll("leave", nil, fans[:10]...)
+		w.restartWithLeak(45, append(fans, host))
+		if loaded := w.countInMemory(envelope.PlayerPrefix + "fan"); loaded > 0 {
+			w.fail("%d contestants of a finished show are in memory, want all to wait in the store", loaded)
+		}
+
+		w.leakMemory(0)
+		host.retryAt = w.now()
+		if rows := strings.Count((&liveShow{w: w, host: host}).export().CSV, "\nfan"); rows != len(fans) {
+			w.fail("the export has %d rows, want %d", rows, len(fans))
+		}
+		for _, p := range append(fans, host) {
+			p.leave(true)
+		}
+	})
+}
+
+func TestSimStart_ExpiresSessionsOfFinishedShow(t *testing.T) {
+	seeds(t, 1, 5, func(w *world) {
+		host, fans := w.finishShow()
+		w.restartWithLeak(45, append(fans, host))
+		w.run(w.sessionTTL+timing.DisplacedGrace, nil)
+		w.leakMemory(0)
+		w.run(time.Second, nil)
+
+		fans[0].retryAt = w.now()
+		me := w.callAll("join", nil, fans[0])[0].Fields()
+		if role := new(part.Payload(me.Raw("me")).Fields()).Text("role"); role != "winner" || fans[0].sessions != 2 {
+			w.fail("%s has the role %q, and has had %d sessions; want winner and 2", fans[0].name, role, fans[0].sessions)
+		}
+		for _, p := range append(fans, host) {
+			p.leave(true)
+		}
+	})
+}
+
+// The contestants have settled in the first run of the show, and the power fails during the second.
+func TestSimStart_LoadsContestantsOfRunningShow(t *testing.T) {
+	seeds(t, 1, 5, func(w *world) {
+		host, fans := w.finishShow()
+		w.playFirstQuestion(quiz(20), host, fans)
+		w.restartWithLeak(45, append(fans, host))
+		if loaded := w.countInMemory(envelope.PlayerPrefix + "fan"); loaded != len(fans) {
+			w.fail("%d contestants of a running show are in memory, want %d", loaded, len(fans))
+		}
+		for _, p := range append(fans, host) {
+			p.leave(true)
+		}
+	})
+}
+
+// finishShow builds a cluster, and lets twenty guests win a show.
+func (w *world) finishShow() (host *phone, fans []*phone) {
+	w.memoryLimit = 8 << 20
+	w.buildCluster(3, 0, true, "files")
+	host = w.addPhone(roleHolder, "trivia:friday", 0)
+	fans = w.addGuests(netip.MustParseAddr("192.0.2.1"), "fan", host.topic, 20)
+	w.playFirstQuestion(quiz(1), host, fans)
+	w.awaitPhase(host, "over")
+	return host, fans
+}
+
+func (w *world) playFirstQuestion(show trivia.Show, host *phone, fans []*phone) {
+	w.callAll("open", show, host)
+	w.callAll("join", nil, fans...)
+	w.callAll("start", nil, host)
+	w.awaitPhase(host, "question")
+	w.callAll("answer", answer{Q: 1}, fans...)
+}

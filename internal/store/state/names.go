@@ -33,7 +33,7 @@ const (
 	TallyPrefix          = "y/" // + topic, NUL, round: the player's contribution
 	AccountSection       = "ac" // the link, the erasure and the ban
 	LoggedInSection      = "li" // present if the player has logged in, other than as a guest, since its last erasure
-	RoomOfPartPrefix     = "i/" // + topic: the incarnation of the room that a player part belongs to
+	RoomOfPartPrefix     = "i/" // + topic: the incarnation of the room that a player part belongs to; then a digest if it has settled
 	FinalPushesPrefix    = "f/" // + topic: the final pushes of a room that has closed
 	ViewsSection         = "v"  // the topics whose player part is synchronized, separated by spaces
 )
