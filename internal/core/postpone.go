@@ -19,7 +19,7 @@ import (
 // Entities with other work are always loaded: interrupted transfers, running rooms and contestants. See docs/adr/0198.
 
 const (
-	// A start loads waiting entities up to this fraction of the memory limit. The copies of other nodes' partitions come on top.
+	// A start loads waiting entities until it has taken this fraction of the limit. The copies of other nodes' partitions come on top.
 	waitingShare = 16
 	// The members of a show may fill twice as much. They need a bound too, because anybody can join a show that nobody has opened.
 	followerShare = 8
@@ -27,7 +27,7 @@ const (
 	expiryShare = 256
 	// A postponed room is loaded this long after the sessions before it have ended. It then finds the members that have no session at all.
 	postponedRoomDelay = 10 * time.Minute
-	// startGap is the time without a waiting entity after which the next one belongs to another start.
+	// startGap is the time without a stored entity after which the next one belongs to another start.
 	startGap = time.Minute
 )
 
@@ -35,7 +35,7 @@ const (
 type postponer struct {
 	core        *Core
 	lastAt      time.Time
-	loadedBytes int           // of the waiting entities that this start has loaded
+	loadedBytes int           // of all entities that this start has loaded
 	backlog     time.Duration // how long it takes to end the sessions that this start has postponed
 }
 
@@ -46,9 +46,6 @@ func (p *postponer) postpone(key string, s state.Sections) (alarm replica.Alarm,
 	isWaiting, followsRoom := room.OnlyAwaitsMembers(s), false
 	if isPlayer {
 		isWaiting, followsRoom = player.OnlyAwaitsClient(s, opt.Games)
-	}
-	if !isWaiting || entity.HasWork(s) {
-		return 0, nil
 	}
 
 	now := time.Now()
@@ -61,7 +58,8 @@ func (p *postponer) postpone(key string, s state.Sections) (alarm replica.Alarm,
 	expiresAt := opt.Clock.Of(now).Add(opt.SessionTTL + timing.DisplacedGrace + p.backlog)
 	alarm = replica.NewAlarm(expiresAt, false)
 	timer := entity.AlarmOf(s)
-	if p.hasRoom(followsRoom) || timer != 0 && timer < alarm {
+	isNeeded := !isWaiting || entity.HasWork(s) || timer != 0 && timer < alarm
+	if isNeeded || p.hasRoom(followsRoom) {
 		p.loadedBytes += player.StoredBytes(s)
 		return 0, nil
 	}
