@@ -28,7 +28,7 @@ const (
 	Ample    Level = iota
 	Tight          // idle entities are evicted
 	Short          // caches are trimmed, replica catch-up is throttled, and the largest consumers may not grow
-	Critical       // nobody who holds more than the average may grow, and no player of a large address
+	Critical       // nobody who holds more than the average may grow
 	Shedding       // nobody gets a new session, and replica catch-up pauses
 	Full           // nobody can log in, and nobody may grow
 )

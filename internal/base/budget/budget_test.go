@@ -34,7 +34,7 @@ func TestBudget_ShedsLargestConsumersFirst(t *testing.T) {
 	}{
 		{hostile, 100, Short},
 		{honest, 1000, Short},
-		{hostile, 5, Critical},
+		{hostile, 5, Full},
 		{honest, 100, Critical},
 		{honest, 20, Shedding},
 		{honest, 5, Full},

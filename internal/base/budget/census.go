@@ -344,7 +344,7 @@ func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
 	average := int(b.ranking.Load().average)
 	isLarge := b.IsLargeAddress(address)
 	switch {
-	case level == Full || level >= Critical && isLarge:
+	case level == Full:
 		return true
 	case level == Shedding || isLarge:
 		return bytes >= Allowance
