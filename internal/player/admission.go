@@ -190,7 +190,7 @@ func (a *admission) checkVetoPause() bool {
 // handler only reads, or is undone.
 func (a *admission) checkTopicMemory() bool {
 	p := a.player
-	if !p.isRefusedByBudget(a.worker.Now(), a.call.origin) && !p.hoardsMemberships() {
+	if !p.isRefusedByBudget(a.worker.Now(), a.call.origin) {
 		return true
 	}
 

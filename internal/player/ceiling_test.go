@@ -335,3 +335,16 @@ func TestOnlyAwaitsClient_IgnoresOutdatedSettlement(t *testing.T) {
 		}
 	}
 }
+
+func TestGate_StopsJoinsOfPlayerInManyRooms(t *testing.T) {
+	runFrom(t, crowdedAddress, "", func(t *testing.T, r *rig, session string) {
+		r.useMemory(55)
+		for i := range uint64(2 * manyTopics) {
+			r.joinRoom(1, i+1, session, fmt.Sprint("rooms:", i))
+		}
+
+		r.useMemory(60)
+		r.joinRoom(1, 100, session, "rooms:last")
+		wantCode(t, r.call(1, 101, "rooms:more", "join", nil), protocol.CodeBusy)
+	})
+}

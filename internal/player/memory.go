@@ -118,7 +118,7 @@ func (p *Entity) mayReturnTo(now time.Time, pt *entity.Part) bool {
 
 // hoardsMemberships reports whether the player is in many rooms, and its address is among the largest consumers under memory pressure. A
 // membership takes more memory for a moment whenever the session resumes, drops or ends, and the clients of one address can do that all at
-// once.
+// once. The gate does not see that, because it is no call.
 func (p *Entity) hoardsMemberships() bool {
 	s := p.session
 	if s == nil || len(s.topics) < manyTopics || entity.IsPrivileged(s.role) {

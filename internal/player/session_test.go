@@ -256,7 +256,6 @@ func TestMemberships_ExcessIsShed(t *testing.T) {
 
 		r.entity(setAddress)
 		memory.SetUsed(limit * 55 / 100)
-		wantCode(t, r.call(1, 100, "rooms:more", "join", nil), protocol.CodeBusy)
 		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.resume(2, session, rooms)
 
