@@ -151,6 +151,20 @@ func TestGate_PassesTwoCallsASecondInPlay(t *testing.T) {
 	})
 }
 
+// These calls pass the gate, so only a veto keeps them from filling rooms.
+func TestGate_CallsInPlayAddNoMemory(t *testing.T) {
+	runFrom(t, crowdedAddress, "", func(t *testing.T, r *rig, session string) {
+		r.joinRoom(1, 1, session, "probe:show")
+		r.call(1, 2, "probe:show", "play", nil)
+		r.exceedCeiling()
+		r.useMemory(65)
+		r.send(1, frames{}.call(3, "probe:show", "pass", filler(900)))
+		if sent := r.routed(); len(sent) > 0 {
+			t.Errorf("%d calls have reached the room, want none", len(sent))
+		}
+	})
+}
+
 func TestGate_ExemptsRolesAndOrdinaryAddresses(t *testing.T) {
 	for role, address := range map[string]netip.Addr{"host": crowdedAddress, "": ordinaryAddress} {
 		runFrom(t, address, role, func(t *testing.T, r *rig, _ string) {
