@@ -87,6 +87,10 @@ func randomHabits(random *rand.Rand, first event, all []event) (habits []habit) 
 const (
 	crowdSize  = 40
 	crowdLimit = 4 << 20 // bytes; about a 75th of 256 MiB, as the crowd is of the 3,000 sockets that one address may have
+
+	// A client takes a new name about every 10 s, which would be 300 new players a second for that address. The few rooms that such a player
+	// has emptied stay in memory for 10 s, and count for no address. Only the rate of logins bounds them.
+	framesPerName = 100
 )
 
 // crowd is a node with a memory budget, and clients that follow random habits.
@@ -211,8 +215,11 @@ func (c *crowd) act(i int, p *Player, h habit) {
 		p.session = ""
 	case "new name":
 		p.End()
-		c.forget(p)
-		c.clients[i] = c.newClient(fmt.Sprint("eve-", i, "-", c.serial), i, c.role)
+		p.session = ""
+		if c.random.IntN(framesPerName) == 0 {
+			c.forget(p)
+			c.clients[i] = c.newClient(fmt.Sprint("eve-", i, "-", c.serial), i, c.role)
+		}
 	}
 }
 
