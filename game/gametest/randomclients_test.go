@@ -88,9 +88,8 @@ const (
 	crowdSize  = 40
 	crowdLimit = 4 << 20 // bytes; about a 75th of 256 MiB, as the crowd is of the 3,000 sockets that one address may have
 
-	// A client takes a new name about every 10 s, which would be 300 new players a second for that address. The few rooms that such a player
-	// has emptied stay in memory for 10 s, and count for no address. Only the rate of logins bounds them.
-	framesPerName = 100
+	// A client takes a new name about every 5 s. For 3,000 sockets that is the 600 connections a second that three nodes allow one address.
+	framesPerName = 50
 )
 
 // crowd is a node with a memory budget, and clients that follow random habits.
@@ -376,7 +375,7 @@ func (c *crowd) check(percent uint64, slack int) {
 	measure := func(after time.Duration) (held, charged int) {
 		c.play(after)
 		held, charged = c.measure()
-		if held > max(2*charged+4<<10, 10<<10) { // a run also fills caches, such as those of the codec
+		if held > 2*charged+4<<10 {
 			c.tb.Errorf("a session holds %d KiB, and is charged only %d KiB; habits: %v", held>>10, charged>>10, c.habits)
 		}
 		return held, charged
@@ -390,7 +389,7 @@ func (c *crowd) check(percent uint64, slack int) {
 		c.tb.Errorf("at %d %% a session has grown from %d to %d KiB, want at most %d KiB; habits: %v", percent, atFirst>>10, charged>>10,
 			limit>>10, c.habits)
 	}
-	if held-heldBefore > 2*max(charged-chargedBefore, 0)+slack {
+	if held-heldBefore > max(charged-chargedBefore, 0)+slack {
 		c.tb.Errorf("at %d %% a session grows without a charge, from %d to %d KiB in 4 s; habits: %v", percent, heldBefore>>10, held>>10,
 			c.habits)
 	}

@@ -104,8 +104,12 @@ func (r *Entity) TrimHistory(w *shard.Worker) {
 	r.finishMessage(w)
 }
 
-// CanEvictEarly implements shard.EarlyEvicter. A room without state evicts itself as soon as nobody needs its last replies.
-func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasLastingState() && r.CanEvict(w) }
+// CanEvictEarly implements shard.EarlyEvicter. A vacant room does not wait for vacantRoomTTL, because its last player may be evicted
+// already, and then no address is charged for it.
+func (r *Entity) CanEvictEarly(w *shard.Worker) bool {
+	mayBeForgotten := r.relayRetries.isEmpty() && !r.HasPanicked()
+	return r.CanEvict(w) && (r.hasLastingState() || mayBeForgotten)
+}
 
 // OnlyAwaitsMembers reports whether a stored room is active only because it has members. Its size does not matter: a session that
 // ends retries its Leave until there is memory to load the room.
