@@ -109,6 +109,19 @@ func TestVerdict_NamesUnhealthyNode(t *testing.T) {
 	}
 }
 
+// Without a majority nothing fails over, and decommission only times out.
+func TestVerdict_AdvisesRecoveryOnlyWithoutMajority(t *testing.T) {
+	table := Table{Partitions: []Partition{{Owner: "c", Copies: []string{"a"}}}}
+	for state, want := range map[string]bool{"alive": false, "dead": true} {
+		text := fmt.Sprint(NewVerdict([]Member{{Node: "a", State: "alive", Role: "voter"}, {Node: "b", State: state, Role: "voter"},
+			{Node: "c", State: "dead", Role: "voter"}}, table, nil).Findings)
+		hasUsualAdvice := strings.Contains(text, "takes over") || strings.Contains(text, "decommission")
+		if strings.Contains(text, "gamed cluster recover") != want || hasUsualAdvice == want {
+			t.Errorf("with b %s, findings = %s", state, text)
+		}
+	}
+}
+
 func TestVerdict_ClientLimitsAreInformational(t *testing.T) {
 	members := []Member{{Node: "a", State: "alive"}}
 	table := Table{Partitions: []Partition{{Owner: "a"}}}

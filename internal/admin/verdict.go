@@ -74,6 +74,9 @@ func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 	}
 
 	members = dropUnlinkedNewcomers(members, addFinding)
+	addFindingForLeader := func(l Level, todo, format string, args ...any) { // its usual advice needs a majority
+		addFinding(l, cmp.Or(adviceWithoutMajority(members), todo), format, args...)
+	}
 	alive, dead := addMemberFindings(members, addFinding)
 	unreachable := len(members) - alive
 	v.Nodes, v.Survives = alive, describeFaultTolerance(members, table)
@@ -84,8 +87,8 @@ func NewVerdict(members []Member, table Table, shared []Finding) Verdict {
 			"%d of %d nodes cannot be reached from here", unreachable, alive+unreachable)
 	}
 
-	addDeadNodesFinding(dead, addFinding)
-	addTableFindings(members, table, alive, addFinding)
+	addDeadNodesFinding(dead, addFindingForLeader)
+	addTableFindings(members, table, alive, addFindingForLeader)
 	if len(v.Findings) == 0 { // otherwise another finding has said it already
 		for _, reason := range listDegradedReasons(members) {
 			if !slices.ContainsFunc(shared, func(f Finding) bool { return strings.HasPrefix(f.Text, reason) }) {
@@ -157,22 +160,40 @@ func (v *Verdict) add(f Finding) {
 	}
 }
 
-// describeFaultTolerance says in one sentence how many more nodes may fail at once.
-func describeFaultTolerance(members []Member, table Table) string {
-	var voters, up []string
-	leader := "nobody"
-	copies := len(members)
-
+// listVoters returns the names of all voters, and of those that take part.
+func listVoters(members []Member) (voters, up []string) {
 	for _, m := range members {
-		if m.Role == "leader" {
-			leader = m.Node
-		}
 		if m.Role != "leader" && m.Role != "voter" {
 			continue
 		}
 		voters = append(voters, m.Node)
 		if m.isUp() && !m.IsLeftOut {
 			up = append(up, m.Node)
+		}
+	}
+	return voters, up
+}
+
+// adviceWithoutMajority returns "" if a majority of the voters is reachable. Without one, no node takes over and none can be removed.
+func adviceWithoutMajority(members []Member) string {
+	switch voters, up := listVoters(members); {
+	case len(voters) == 0:
+		return "The cluster has not formed yet. Start as many nodes as --expect says, and see gamed node health."
+	case 2*len(up) <= len(voters):
+		return "There is no majority. Start the missing nodes, or repair the network. If they are permanently lost: gamed cluster recover."
+	}
+	return ""
+}
+
+// describeFaultTolerance says in one sentence how many more nodes may fail at once.
+func describeFaultTolerance(members []Member, table Table) string {
+	voters, up := listVoters(members)
+	leader := "nobody"
+	copies := len(members)
+
+	for _, m := range members {
+		if m.Role == "leader" {
+			leader = m.Node
 		}
 	}
 

@@ -84,7 +84,8 @@ func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
 			Level: admin.Critical,
 			Text: fmt.Sprintf("%s start from files, and have waited %v for the disks of other nodes", admin.Plural(count, "partition"),
 				waited.Round(time.Second)),
-			Todo: "Start the missing nodes: they may have newer state. If one is permanently lost: gamed node decommission NODE.",
+			Todo: "Start the missing nodes: they may have newer state. After 30 s a partition waits only for a disk that it needs. " +
+				"If that node is permanently lost: gamed node decommission NODE.",
 		})
 	}
 
