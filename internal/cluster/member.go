@@ -206,6 +206,7 @@ func (l *eventLoop) buildSeedView(now time.Time) *seedView {
 	if !l.meta.Draining { // a node that leaves needs no advice on how to join
 		v.whyNotServing = l.status.WhyNotServing
 		v.hasVersionConflict = l.versionConflict != ""
+		v.needsExpect = l.cluster.agreed.Load().Term == 0 && l.cluster.opt.Expect == 0
 	}
 
 	for _, m := range l.members {

@@ -45,6 +45,7 @@ type seedView struct {
 
 	whyNotServing      string // why this node does not serve yet; "" when it does
 	hasVersionConflict bool   // a running node has an incompatible version
+	needsExpect        bool   // this node has no table and no --expect. For any other, --expect 1 would be dangerous advice
 }
 
 const (
@@ -220,9 +221,11 @@ func (s *seedJoiner) logWhyNotJoined(now time.Time) {
 		unreached = append(unreached, strings.Join(s.join, ", ")+" (no other node than this one)")
 	}
 
-	s.log.Warn("not in a cluster yet", "why", view.whyNotServing, "unreachable", strings.Join(unreached, ", "),
-		"todo", "check --join and the firewall. To bootstrap a cluster, "+
-			"start with --expect 1 (this node alone) or --expect N (N nodes together)")
+	todo := "check --join and the firewall"
+	if view.needsExpect {
+		todo += ". To bootstrap a cluster, start with --expect 1 (this node alone) or --expect N (N nodes together)"
+	}
+	s.log.Warn("not in a cluster yet", "why", view.whyNotServing, "unreachable", strings.Join(unreached, ", "), "todo", todo)
 }
 
 func hasIPv4(ips []string) bool {
