@@ -23,6 +23,7 @@ func newRestore(e *Env) *cobra.Command {
 		Short: "Restore a backup into the store of a new cluster",
 		Long: `Run it before any node of the new cluster starts. The store must be empty, and need not be of the kind that the backup
 came from. With files, restore into the data directory of one node, and start the others with empty ones: they catch up.
+Start them all with --expect 3 or more, so that no payment is accepted on one disk.
 A backup that is truncated or damaged is rejected before anything is written to the store.
 
 If FILE is a directory, its newest backup is restored. If it is -, the backup comes from standard input. Piped input is buffered
