@@ -56,13 +56,6 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.finishMessage(w)
 }
 
-// parseUint reads a section that is one number; 0 if there is no such section.
-func parseUint(b []byte) uint64 {
-	c := wire.NewCursor(b)
-	n, _ := c.Uint()
-	return n
-}
-
 // parseUintList reads a section that is a list of numbers, up to the first corrupt entry.
 func parseUintList(b []byte) (list []uint64) {
 	for c := wire.NewCursor(b); len(c.Rest()) > 0; {
