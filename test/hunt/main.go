@@ -57,7 +57,7 @@ var profiles = []profile{
 	{test: "TestSimShow_CheatersAndFaults", tags: few},
 	{test: "TestSimConnections", tags: few},
 	{test: "TestSimAimed", tags: few},
-	{test: "TestSimAimed_Disks", tags: few},
+	{test: "TestSimAimed_Stall", tags: few},
 	{test: "TestSimOneBadDisk", tags: few},
 	{test: "TestSimAlarms_FireOnceThroughFaults", tags: few},
 	{test: "TestSimGray_RandomFaults", tags: few},

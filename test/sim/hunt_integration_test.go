@@ -61,6 +61,22 @@ func TestSimAimed_Disks(t *testing.T) {
 	})
 }
 
+// TestSimAimed_Stall has one disk that stalls through each burst. So durable changes stay unacknowledged while other nodes come and go.
+func TestSimAimed_Stall(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.buildAimed(layout{nodes: 3, kind: "files", members: 2, visitors: 4})
+
+		slot, stall := r.IntN(len(w.slots)), pick(r, 2*time.Second, 6*time.Second)
+		w.actors = append(w.actors, func() {
+			if w.aimer != nil && !w.disks[slot].isFailing {
+				w.do(fmt.Sprint("slow-disk ", slot+1, " ", stall))
+			}
+		})
+		w.makeFaults(append(subset(r, processFaults...), "kill A", "kill A", "move A"), 6)
+	})
+}
+
 // TestSimAimed_BadDisk corrupts one disk again and again, while its node runs or is down.
 func TestSimAimed_BadDisk(t *testing.T) {
 	aimedSeeds(t, func(w *world) {
