@@ -132,6 +132,9 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		if e.Topic == "" || len(e.Payload) > 0 || e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) {
 			l.Gateway.Write(e)
 		}
+		if e.Flags.Has(envelope.FlagState) {
+			l.Relays.RequireHold(e.Conn, e.Topic)
+		}
 		if e.Topic != "" { // the relay has held back the room's pushes until this reply
 			l.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
 		}

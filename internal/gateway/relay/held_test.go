@@ -76,3 +76,24 @@ func TestState_BehindStreamForcesResume(t *testing.T) {
 		}
 	})
 }
+
+// A move of the room has lost the Attach that would have held the stream back.
+func TestState_WithoutHoldForcesResume(t *testing.T) {
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := &socket{t: t}
+		batch.hold(ann, 4, nil)
+		batch.relays.RequireHold(1, topic)
+		batch.relays.ReleaseStream(1, topic, 4)
+		batch.push(5)
+		ann.want(5)
+		if ann.away != nil {
+			t.Fatal("GOAWAY for a state whose stream was held back")
+		}
+
+		batch.relays.RequireHold(1, topic)
+		ann.want()
+		if ann.away == nil {
+			t.Error("no GOAWAY for a state that may be older than push 5")
+		}
+	})
+}

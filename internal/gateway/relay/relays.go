@@ -124,10 +124,13 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 
 // ReleaseStream resumes a topic's stream that was held back for a connection. The client knows the topic's state up to offset.
 func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
-	box := rs.mailboxes[xxhash.Sum64String(topic)%uint64(len(rs.mailboxes))]
 	it := relayItem{releasedConn: conn}
 	it.env.OpenTopic(strings.Clone(topic), offset)
-	_ = box.PutAlways(it) // if the mailbox is closed, the connections are closed too
+	_ = rs.mailboxOf(topic).PutAlways(it) // if the mailbox is closed, the connections are closed too
+}
+
+func (rs *Relays) mailboxOf(topic string) *actor.Mailbox[relayItem] {
+	return rs.mailboxes[xxhash.Sum64String(topic)%uint64(len(rs.mailboxes))]
 }
 
 // enqueueGapNotice tells the relay that a push was lost because the relay's mailbox was full. The relay then asks the room to resend the
