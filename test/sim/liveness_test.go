@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
 // The checks of this file run after each burst of faults. Otherwise the next fault could end a hang, and so hide it.
@@ -131,11 +132,22 @@ func (w *world) canServeAll() bool {
 	}
 
 	for p := range uint16(shard.Partitions) {
-		if w.countWarmHolders(t, p) == 0 {
+		if holders := w.countWarmHolders(t, p); holders == 0 || holders == 1 && w.awaitsRepair(t, p) {
 			return false
 		}
 	}
 	return staying >= 2
+}
+
+// awaitsRepair reports whether a partition's owner has a damaged entity, and the replica that may have it is down. The partition gets no
+// second disk until that node returns or is forgotten.
+func (w *world) awaitsRepair(t *shard.Table, partition uint16) bool {
+	owner, hasOwner := t.OwnerOf(partition)
+	isDown := func(r shard.Replica) bool { return !w.isRunning(t.Member(r.Member).Node) }
+	if !hasOwner || w.cfg.Store != store.InFiles || !slices.ContainsFunc(t.Assignments[partition].Replicas, isDown) {
+		return false
+	}
+	return w.disks[w.nodeNamed(owner.Name).slot].files.HasDamage(partition)
 }
 
 // findOpenCall describes a call from before a time that has no reply. A purchase may take 12 s in a healthy cluster, so it does not count.

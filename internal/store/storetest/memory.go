@@ -353,6 +353,14 @@ func (m *Memory) Damage(isChosen func(key string) bool) {
 	})
 }
 
+// HasDamage reports whether a partition has an entity that cannot be read, even with HidesDamage.
+func (m *Memory) HasDamage(partitionID uint16) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	records := slices.Collect(maps.Values(m.partitions[partitionID].records))
+	return slices.ContainsFunc(records, func(r store.Record) bool { return r.Damage() != nil })
+}
+
 // LoseAll empties a file store and marks it as incomplete, like a real one after a repair that could read nothing.
 func (m *Memory) LoseAll() {
 	m.LoseSilently(func(string) bool { return true })
