@@ -22,10 +22,12 @@ var smallAbuses = []abuse{
 	{name: "joins are cached", call: repeatJoin},
 	{name: "more joins are cached", call: repeatJoin},
 	{name: "rejections are cached", call: func(_, n int) []byte { return callOf(n+1, "bank:", strings.Repeat("\x01", 32), part.NewMap()) }},
-	{name: "unopened shows are joined", call: func(player, n int) []byte {
-		return callOf(0, fmt.Sprintf("trivia:%d-%050d", player, n%100), "join", part.NewMap())
-	}},
+	unopenedShows,
 }
+
+var unopenedShows = abuse{name: "unopened shows are joined", call: func(player, n int) []byte {
+	return callOf(0, fmt.Sprintf("trivia:%d-%050d", player, n%100), "join", part.NewMap())
+}}
 
 // chatters is the number of neighbours who use the same chat room, if their abuse needs one.
 const chatters = 128
@@ -38,10 +40,14 @@ func repeatJoin(player, n int) []byte {
 // others must load a prepared show and play a fair one. Then all nodes are killed, and must start again with less memory than
 // the sessions had. The ci tier has a quarter of the sockets on smaller nodes, and only loads the show.
 func TestOneAddress_TakesNoNode(t *testing.T) {
-	t.Run("one address", func(t *testing.T) { playFullAddress(t, 1) })
+	t.Run("one address", func(t *testing.T) { playFullAddress(t, 1, smallAbuses...) })
 	t.Run("twenty share the sockets", func(t *testing.T) {
 		tier.Require(t, tier.Full)
-		playFullAddress(t, 20)
+		playFullAddress(t, 20, smallAbuses...)
+	})
+	t.Run("twenty grow alike", func(t *testing.T) {
+		tier.Require(t, tier.Full)
+		playFullAddress(t, 20, unopenedShows)
 	})
 }
 
@@ -63,7 +69,7 @@ func awaitRefusals(t *testing.T, nodes []*node, want int) {
 	}
 }
 
-func playFullAddress(t *testing.T, addresses int) {
+func playFullAddress(t *testing.T, addresses int, kinds ...abuse) {
 	const prepared = "trivia:prepared"
 	sockets, mib := tier.Pick(750, 750, 3000), tier.Pick(96, 96, 256)
 	v, dir := newVault(t, "unused"), t.TempDir()
@@ -84,8 +90,8 @@ func playFullAddress(t *testing.T, addresses int) {
 	t.Run("attack", func(t *testing.T) {
 		defer logMemory(t, nodes)
 		m := &mob{nodes: nodes, perSecond: tier.Pick(10, 10, 3), addresses: addresses} // the nodes share this machine's processors
-		m.attack(t, v, sockets, smallAbuses)
-		awaitRefusals(t, nodes, 10*sockets)
+		m.attack(t, v, sockets, kinds)
+		awaitRefusals(t, nodes, tier.Pick(10, 10, 100)*sockets) // memory may go on growing long after the first ones
 		t.Logf("the mob of %d has logged in %d times", sockets, m.logins.Load())
 
 		// The test is about memory. On a busy machine, the mob's full rate would overload the workers, which then shed the joins of the show.

@@ -28,7 +28,7 @@ const (
 	Ample    Level = iota
 	Tight          // idle entities are evicted
 	Short          // caches are trimmed, replica catch-up is throttled, and the largest consumers may not grow
-	Critical       // nobody who holds more than the average may grow
+	Critical       // guests have a small quota of entries, and a start loads only what it must
 	Shedding       // nobody gets a new session, and replica catch-up pauses
 	Full           // nobody can log in, and nobody may grow
 )
@@ -141,7 +141,7 @@ func (b *Budget) SetWasShort(wasShort bool) { b.wasShort.Store(wasShort) }
 // IsRefusing reports whether Refuses may return true for anybody.
 func (b *Budget) IsRefusing() bool { return b != nil && (b.Level() >= Short || b.wasShort.Load()) }
 
-// IsCrowded reports whether any node uses 70 % of its limit. Then no session keeps a long history.
+// IsCrowded reports whether any node uses 70 % of its limit. Then no session keeps a long history, and no player with 32 KiB may grow.
 func (b *Budget) IsCrowded() bool { return b != nil && b.isCrowded.Load() }
 
 // LevelOf returns the level of another node.

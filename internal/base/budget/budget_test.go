@@ -48,6 +48,23 @@ func TestBudget_ShedsLargestConsumersFirst(t *testing.T) {
 	}
 }
 
+// No address is large, and no player is above the average.
+func TestBudget_StopsEqualPlayersAtSeventyPercent(t *testing.T) {
+	b := New(200 * mib)
+	c := new(Census)
+	for i := range 2000 {
+		c.AddPlayer(netip.AddrFrom4([4]byte{192, 0, 2, byte(i % 20)}), 70<<10)
+	}
+	b.SetCensus(c)
+
+	for percent, want := range map[uint64]bool{69: false, 70: true, 80: true} {
+		b.SetUsed(percent * 2 * mib)
+		if got := b.Refuses(honest, 40<<10); got != want {
+			t.Errorf("40 KiB at %d%% usage: Refuses = %v, want %v", percent, got, want)
+		}
+	}
+}
+
 func TestBudget_AdmitsSoleSmallAddress(t *testing.T) {
 	b := New(200 * mib)
 	c := new(Census)

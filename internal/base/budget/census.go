@@ -341,17 +341,16 @@ func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
 	}
 
 	level := b.Level()
-	average := int(b.ranking.Load().average)
 	isLarge := b.IsLargeAddress(address)
 	switch {
 	case level == Full:
 		return true
 	case level == Shedding || isLarge:
 		return bytes >= Allowance
-	case level == Critical:
-		return bytes >= max(2*Allowance, average)
+	case b.IsCrowded(): // a limit that depends on the average would rise with an attack, if all its players grow alike
+		return bytes >= 2*Allowance
 	}
-	return bytes >= max(largePlayer, largeOverAverage*average)
+	return bytes >= max(largePlayer, largeOverAverage*int(b.ranking.Load().average))
 }
 
 // LargestAddress returns the large address that holds most, or else the largest site. Its name is "" if neither is large.
