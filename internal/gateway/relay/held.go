@@ -97,11 +97,12 @@ func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, off
 
 // RequireHold is called when a topic's state has gone to a connection, before ReleaseStream. If the stream was not held back, its pushes
 // may be on either side of the state, so the client has to resume. That happens when a move of the room loses the Attach with FlagHold.
+// A client can provoke it too, with a join during its resume, so no play clock waits for it.
 func (rs *Relays) RequireHold(conn uint64, topic string) {
 	topic = strings.Clone(topic)
 	check := func(r *relayWorker) {
 		if sub := r.subscriberOf(conn, topic); sub != nil && sub.held == nil {
-			r.sendAway(r.topics[topic], sub, "the state of "+topic+" is out of order: resume")
+			sub.sink.Goaway(protocol.CodeUnavailable, "the state of "+topic+" is out of order: resume", 0)
 		}
 	}
 	_ = rs.mailboxOf(topic).PutAlways(relayItem{task: check}) // if the mailbox is closed, the connections are closed too
