@@ -59,6 +59,9 @@ func (r *Router) Self() NodeID { return r.self }
 // Table returns the current table.
 func (r *Router) Table() *Table { return r.table.Load() }
 
+// IsCutOff reports whether the current table is that of a node which is cut off from the majority.
+func (r *Router) IsCutOff() bool { return r.Table().IsCutOff }
+
 // Install replaces the current table.
 func (r *Router) Install(t *Table) { r.table.Store(t) }
 

@@ -118,6 +118,8 @@ type gate struct {
 	relays *Relays
 	lost   prometheus.Counter
 
+	isCutOff atomic.Bool
+
 	mu      sync.Mutex // guards what follows
 	sockets map[uint64]*socket
 	asked   []uint64 // the offsets from which the relay asked the room for pushes
@@ -127,6 +129,8 @@ type gate struct {
 }
 
 func (batch *gate) Self() envelope.NodeID { return far }
+
+func (batch *gate) IsCutOff() bool { return batch.isCutOff.Load() }
 
 func (batch *gate) Route(e *envelope.Envelope) error {
 	batch.mu.Lock()
@@ -553,4 +557,26 @@ func TestRelay_BoundsConnectionHistory(t *testing.T) {
 	if n := len(r.detachedOffsets[1]); n > maxRememberedTopics || len(r.topics)+len(r.conns[1]) > 0 {
 		t.Errorf("remembered topics = %d, want at most maxRememberedTopics and no subscriptions", n)
 	}
+}
+
+// Push 5 came after the majority had given up this node's copy. On a node that is not cut off, a lower position is only a late message.
+func TestPosition_BehindRelayWhileCutOffForcesResume(t *testing.T) {
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 4)
+		batch.push(5)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Position, Topic: topic, Offset: 4})
+		ann.want(5)
+		if ann.away != nil {
+			t.Fatal("GOAWAY for a late position")
+		}
+
+		batch.isCutOff.Store(true)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Position, Topic: topic, Offset: 4})
+		batch.push(5)
+		batch.push(6)
+		ann.want()
+		if ann.away == nil {
+			t.Error("no GOAWAY for a client that has another push 5 than the room")
+		}
+	})
 }

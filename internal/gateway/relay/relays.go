@@ -32,6 +32,7 @@ import (
 type Router interface {
 	Self() envelope.NodeID
 	Route(e *envelope.Envelope) error
+	IsCutOff() bool
 }
 
 // Sink is a member's connection. Push sends frames; those in marks may be dropped or replaced when the client does not read. Push must not

@@ -181,7 +181,7 @@ func (r *relayWorker) handleItem(it *relayItem) {
 	case it.env.Kind == envelope.Position:
 		r.relays.allowGapNotice(it.env.Topic)
 		if rl := r.topics[it.env.Topic]; rl != nil {
-			r.requestMissingUpTo(rl, it.env.Offset)
+			r.handlePosition(rl, it.env.Offset)
 		}
 	case it.env.Kind == envelope.Skip:
 		if rl := r.topics[it.env.Topic]; rl != nil {
@@ -226,13 +226,26 @@ func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
 // dropTopicIfStale closes the sockets of a topic whose room has started from the store since the relay last heard of it. A room that the
 // store has lost altogether does not jump, but numbers its pushes from 1 again.
 func (r *relayWorker) dropTopicIfStale(rl *topicRelay, historyTerm uint64) {
-	if rl.term >= historyTerm {
+	if rl.term < historyTerm {
+		r.dropTopic(rl, rl.topic+" has started from the store: resume the session")
+	}
+}
+
+// handlePosition compares a room's position with the relay's. A node that is cut off goes on from its copy without a jump. That copy lacks
+// pushes that the relay has delivered if the majority had already given it up, and the room would use their offsets again.
+func (r *relayWorker) handlePosition(rl *topicRelay, offset uint64) {
+	if offset < rl.deliveredOffset && r.relays.router.IsCutOff() {
+		r.dropTopic(rl, rl.topic+" goes on from an older copy: resume the session")
 		return
 	}
+	r.requestMissingUpTo(rl, offset)
+}
 
+// dropTopic makes all members of a topic resume, and forgets its stream.
+func (r *relayWorker) dropTopic(rl *topicRelay, reason string) {
 	r.flushBatch()
 	for _, sub := range slices.Clone(rl.order) {
-		r.sendAway(rl, sub, rl.topic+" has started from the store: resume the session")
+		r.sendAway(rl, sub, reason)
 		r.removeSubscription(sub.conn, rl.topic)
 		r.removeMemberAndEmptyTopic(rl, sub.name, sub.conn)
 	}
