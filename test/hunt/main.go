@@ -58,6 +58,8 @@ var profiles = []profile{
 	{test: "TestSimConnections", tags: few},
 	{test: "TestSimAimed", tags: few},
 	{test: "TestSimAimed_Stall", tags: few},
+	{test: "TestSimAimed_Bridges", tags: few},
+	{test: "TestSimSessions", tags: few},
 	{test: "TestSimOneBadDisk", tags: few},
 	{test: "TestSimAlarms_FireOnceThroughFaults", tags: few},
 	{test: "TestSimGray_RandomFaults", tags: few},

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"gamed/internal/testkit/tier"
+	"gamed/internal/wire"
+	"gamed/protocol"
 )
 
 // aimedSeeds runs a profile in the hunt, and a few of its seeds in the full tier.
@@ -100,6 +102,74 @@ func TestSimAimed_Members(t *testing.T) {
 
 		others := subset(r, slices.Concat(processFaults, networkFaults, []string{"add", "kill-zone A", "wipe A", "gray A distant"})...)
 		w.makeFaults(append(others, "kill A", "kill A", "drain A"), 10)
+	})
+}
+
+// TestSimAimed_Bridges cuts single links, and no detour replaces them. So a node can be cut off, and still reach some of the majority.
+func TestSimAimed_Bridges(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.isDirect = true
+		w.buildAimed(layout{nodes: pick(r, 3, 3, 4, 5), copies: 1, kind: pick(r, kinds...), isAvailable: r.IntN(4) > 0, members: 8})
+		w.makeFaults(append(subset(r, "kill A", "drain A", "move A", "lose A B", "mute A B"), "cut A B", "cut A B"), 6)
+	})
+}
+
+// TestSimSessions lets sessions expire. Their clients return during faults, and lose socket after socket. So a HELLO for the expired
+// session may arrive after its successor has begun, which it must not end.
+func TestSimSessions(t *testing.T) {
+	aimedSeeds(t, func(w *world) {
+		r := w.rnd
+		w.sessionTTL = 2 * time.Second
+		w.slow = step << r.IntN(5)
+		w.buildCluster(3, 0, true, pick(r, kinds...))
+		w.awaitFullMesh()
+
+		var all []*listener
+		for i := range 16 {
+			l := w.addListener(fmt.Sprint("d", i), fmt.Sprint("den:", i%4), pick(r, w.slots...))
+			l.change("join")
+			l.expectSessionKept()
+			all = append(all, l)
+		}
+		lossOdds, unstableUntil := 4<<r.IntN(5), time.Duration(0)
+		w.actors = append(w.actors, func() {
+			for _, l := range all {
+				if w.now() < unstableUntil && w.noise.IntN(lossOdds) == 0 {
+					l.disconnect(logUniform(w.noise, step, w.sessionTTL/4))
+				}
+			}
+		})
+
+		menu := subset(r, "pause", "lose A B", "clog A", "move A", "kill A", "kill A dark", "split", "mend")
+		for range 4 {
+			w.run(2*time.Second, nil)
+			for _, l := range all {
+				l.disconnect(2*w.sessionTTL + logUniform(r, step, time.Second))
+			}
+			w.run(2*w.sessionTTL, nil)
+			unstableUntil = w.now() + 2*time.Second
+			w.makeFaults(append(menu, "mend"), 2)
+		}
+		w.expectAgreement(all...)
+	})
+}
+
+// expectSessionKept fails the run if a client that is its player's only one is replaced, or loses a session that cannot have expired.
+func (l *listener) expectSessionKept() {
+	w, onWelcome := l.w, l.onWelcome
+	var keptUntil time.Duration
+	l.onWelcome = func(welcome wire.Welcome) {
+		if !welcome.Resumed && w.now() < keptUntil {
+			w.fail("sessions: %s has lost a session that had not expired", l.name)
+		}
+		keptUntil = w.now() + w.sessionTTL
+		onWelcome(welcome)
+	}
+	w.actors = append(w.actors, func() {
+		if l.lastGoaway == protocol.CodeReplaced {
+			w.fail("sessions: the only client of %s was replaced", l.name)
+		}
 	})
 }
 

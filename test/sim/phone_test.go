@@ -40,6 +40,7 @@ type phone struct {
 	sessions       uint64
 	missedOwnAt    int64         // when WELCOME last reported a gap in the own stream, in Unix nanoseconds
 	lostFramesAt   time.Duration // when a socket last closed with frames on their way to the phone
+	lastGoaway     protocol.Code // of the last socket that a node has closed while the phone was using it
 	sockets        int
 	hasLeft        bool
 	ignoresInput   bool
@@ -147,6 +148,7 @@ func (p *phone) act() {
 
 	isClosed := k.closed.Load() || k.node.dead && !k.node.dark
 	if isClosed || w.now()-k.heard > silenceLimit {
+		p.lastGoaway = k.goaway
 		p.disconnect(100*time.Millisecond + 4*p.latency) // for the handshake too
 		return
 	}

@@ -62,6 +62,7 @@ type world struct {
 	letters     sync.Map // the names of the calls whose task "mail" has run
 	database    *storetest.Memory
 	disks       []*disk // indexed by slot
+	isDirect    bool    // no detour is ever established, so two nodes can each reach a third and not one another
 	resets      bool    // a cut link resets connections instead of dropping packets
 	began       time.Time
 	slots       []*node         // the latest incarnation of each node
@@ -647,7 +648,7 @@ func (w *world) passes(a, b, via *node) bool { return w.flows(a, b, via) && w.fl
 // flows reports whether packets get from a to b, over via if that is not nil.
 func (w *world) flows(a, b, via *node) bool {
 	if via != nil {
-		return via != a && via != b && via.runs() && w.flows(a, via, nil) && w.flows(via, b, nil)
+		return !w.isDirect && via != a && via != b && via.runs() && w.flows(a, via, nil) && w.flows(via, b, nil)
 	}
 	there, back := [2]int{a.slot, b.slot}, [2]int{b.slot, a.slot}
 	return !w.cuts[there] && !w.cuts[back] && !w.mutes[there]
