@@ -58,8 +58,8 @@ func (o *operator) act() {
 	o.recoverWithoutQuorum()
 }
 
-// submit gives a command to a running node that has the newest table.
-func (o *operator) submit(command string, ev consensus.Event) {
+// submit gives a command to a running node that has the newest table, if there is one.
+func (o *operator) submit(command string, ev consensus.Event) (isSubmitted bool) {
 	table := o.w.newestTable()
 	informed := slices.DeleteFunc(slices.Clone(o.w.slots), func(n *node) bool { return !n.runs() || n.machine.Table().Term != table.Term })
 	if len(informed) > 0 {
@@ -69,6 +69,7 @@ func (o *operator) submit(command string, ev consensus.Event) {
 		o.w.aimer.notice(command, n, nil)
 		n.Submit(ev)
 	}
+	return len(informed) > 0
 }
 
 // removeLostMembers gives up the members whose data directories are gone.
@@ -83,11 +84,10 @@ func (o *operator) removeLostMembers() {
 			continue
 		}
 
-		if prefersDecommission := d.lostAt/step%2 == 0; prefersDecommission && n.dead && !m.IsLeaving() {
-			d.offUntil = max(d.offUntil, w.now()+requestLife)
-			o.submit("node decommission", consensus.Decommission{Name: m.Node.Name})
-		} else {
+		if prefersDecommission := d.lostAt/step%2 == 0; !prefersDecommission || !n.dead || m.IsLeaving() {
 			o.submit("node forget", consensus.Forget{Name: m.Node.Name})
+		} else if o.submit("node decommission", consensus.Decommission{Name: m.Node.Name}) {
+			d.offUntil = max(d.offUntil, w.now()+requestLife)
 		}
 	}
 }
