@@ -156,14 +156,15 @@ func TestSimSessions(t *testing.T) {
 }
 
 // expectSessionKept fails the run if a client that is its player's only one is replaced, or loses a session that cannot have expired.
+// A start from the store may lose the newest sessions.
 func (l *listener) expectSessionKept() {
 	w, onWelcome := l.w, l.onWelcome
-	var keptUntil time.Duration
+	welcomedAt := -w.sessionTTL
 	l.onWelcome = func(welcome wire.Welcome) {
-		if !welcome.Resumed && w.now() < keptUntil {
+		if !welcome.Resumed && w.now() < welcomedAt+w.sessionTTL && !w.hasForkSince(welcomedAt) {
 			w.fail("sessions: %s has lost a session that had not expired", l.name)
 		}
-		keptUntil = w.now() + w.sessionTTL
+		welcomedAt = w.now()
 		onWelcome(welcome)
 	}
 	w.actors = append(w.actors, func() {
