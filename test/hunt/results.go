@@ -26,10 +26,13 @@ type faultCount struct{ Asked, Happened int }
 // failure is a group of seeds whose messages differ only in numbers and names.
 type failure struct {
 	kind    string
-	example seedResult
-	profile profile // of the example
+	message string   // of the first seed
+	replays []string // the commands for the first maxReplays seeds
 	count   int
 }
+
+// maxReplays is more than one, because equal messages can have different causes.
+const maxReplays = 3
 
 type profileTotal struct {
 	seeds, failed int
@@ -76,12 +79,17 @@ func (r *results) add(p profile, seeds []seedResult, cpu time.Duration) {
 
 func (r *results) addFailure(p profile, seed seedResult) {
 	kind := details.ReplaceAllString(seed.Failure, "")
-	if i := slices.IndexFunc(r.failures, func(f *failure) bool { return f.kind == kind }); i >= 0 {
-		r.failures[i].count++
-		return
+	i := slices.IndexFunc(r.failures, func(f *failure) bool { return f.kind == kind })
+	if i < 0 {
+		i = len(r.failures)
+		r.failures = append(r.failures, &failure{kind: kind, message: seed.Failure})
 	}
-	r.failures = append(r.failures, &failure{kind: kind, example: seed, profile: p, count: 1})
-	fmt.Fprintf(r.out, "%8v  %s, seed %d: %.200s\n", r.elapsed(), p, seed.Seed, seed.Failure)
+
+	f := r.failures[i]
+	if f.count++; f.count <= maxReplays {
+		f.replays = append(f.replays, p.replay(seed.Seed))
+		fmt.Fprintf(r.out, "%8v  %s, seed %d: %.200s\n", r.elapsed(), p, seed.Seed, seed.Failure)
+	}
 }
 
 func (r *results) elapsed() time.Duration { return time.Since(r.began).Round(time.Second) }
@@ -98,7 +106,7 @@ func (r *results) sum() (sum profileTotal) {
 // minAsked is how often a fault must have been asked for, before it counts against the hunt that it never happened.
 const minAsked = 100
 
-// summarize prints the totals, and a command for each kind of failure. It returns an error unless the hunt has passed.
+// summarize prints the totals, and commands that replay each kind of failure. It returns an error unless the hunt has passed.
 func (r *results) summarize() (err error) {
 	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "\nPROFILE\tSEEDS\tFAILED\tCPU A SEED")
@@ -119,7 +127,7 @@ func (r *results) summarize() (err error) {
 	fmt.Fprintf(r.out, "\nFaults that happened, of those that were asked for: %s\n", strings.Join(counts, ", "))
 
 	for _, f := range r.failures {
-		fmt.Fprintf(r.out, "\n%d × %.300s\n    %s\n", f.count, f.example.Failure, f.profile.replay(f.example.Seed))
+		fmt.Fprintf(r.out, "\n%d × %.300s\n    %s\n", f.count, f.message, strings.Join(f.replays, "\n    "))
 	}
 
 	sum := r.sum()
