@@ -157,6 +157,8 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 
 // dropSocketsExceptOn forgets the sockets of all gateways that are not kept, and reports whether there were any.
 func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeID) bool) (hasLostSockets bool) {
+	// No other node has the table of one that is cut off. Without a change, its state would pass for the majority's version afterwards.
+	mustRecord := r.deps.Replica.Router.Table().IsCutOff
 	for n := range r.socketsByGateway.Keys() {
 		if isKept(n) {
 			continue
@@ -171,6 +173,9 @@ func (r *Entity) dropSocketsExceptOn(w *shard.Worker, isKept func(envelope.NodeI
 				m.view = nil
 				m.transfer = nil
 				m.conn = 0
+				if mustRecord {
+					r.putMemberSection(m)
+				}
 			}
 		}
 	}

@@ -21,7 +21,8 @@ import (
 // Invariants between two messages:
 //   - isAttached is true exactly if conn is not 0, and Entity.socketsByGateway counts the attached members.
 //   - view and transfer are nil unless the member is attached.
-//   - A conn of 0 may not be recorded, because the next owner finds the gateway missing from the table. See lostSockets for the exception.
+//   - A conn of 0 need not be recorded if the majority's table lacks the gateway, because the next owner finds that too. See lostSockets
+//     for a gateway that returns.
 //   - isAwayForGame follows isAway() once the game's OnConnection has run. Only isAwayForGame is recorded.
 type member struct {
 	name            string

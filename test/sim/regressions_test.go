@@ -194,6 +194,27 @@ func TestSimCopy_DiscardsWhatItChangedWhileCutOff(t *testing.T) {
 	})
 }
 
+// A copy that is cut off runs an idle room, and drops the sockets of the gateways that it cannot reach. They are still open afterwards.
+func TestSimCopy_DiscardsSocketsThatItDroppedWhileCutOff(t *testing.T) {
+	seeds(t, 3, 20, func(w *world) {
+		w.buildCluster(3, 2, false, "database")
+		owner := w.ownerOf(envelope.RoomKey(lobby))
+		p := w.addPhone(w.nameOwnedBy("ann", owner), lobby, 0)
+		p.connect(owner)
+		w.callAll("join", nil, p)
+		w.run(3*time.Second, nil)
+
+		others := w.nodesExcept(owner)
+		w.do(fmt.Sprintf("split %d|%d%d", others[0].slot+1, owner.slot+1, others[1].slot+1))
+		if !w.run(10*time.Second, func() bool { return others[0].core.Router.Table().IsCutOff }) {
+			w.fail("the copy has not noticed that it is cut off")
+		}
+		w.run(500*time.Millisecond, nil)
+		w.endFaults()
+		w.checkPersisted()
+	})
+}
+
 // The room has executed a join, but its reply is lost, and the client resumes elsewhere before its player knows of the room. So the room's
 // stream does not reach the new socket. The first message of the repair is lost too.
 func TestSimJoin_RepairOfOldSocketIsRetried(t *testing.T) {
