@@ -86,7 +86,8 @@ func (r *results) addFailure(p profile, seed seedResult) {
 	}
 
 	f := r.failures[i]
-	if f.count++; f.count <= maxReplays {
+	f.count++
+	if f.count <= maxReplays {
 		f.replays = append(f.replays, p.replay(seed.Seed))
 		fmt.Fprintf(r.out, "%8v  %s, seed %d: %.200s\n", r.elapsed(), p, seed.Seed, seed.Failure)
 	}
