@@ -73,9 +73,10 @@ func TestQuiz_Page(t *testing.T) {
 	await("You have 100 points, and rank 1.")
 	const script = `document.querySelector("[aria-pressed=true]").innerText.startsWith("Jupiter") &&
 		document.querySelector("#best").innerText.startsWith(sessionStorage.nickname)`
-	if isShown, err := chromedp.Run(ctx, chromedp.Evaluate[bool](script)); !isShown {
-		t.Errorf("the page does not show the chosen answer and the nickname: %v", err)
-	}
+	testkit.Await(t, "the chosen answer and the nickname", func() bool {
+		isShown, _ := chromedp.Run(ctx, chromedp.Evaluate[bool](script)) // it fails until the room's view has come
+		return isShown
+	})
 	click("Play again")
 	await("Answers: 0")
 }
