@@ -42,6 +42,7 @@ func TestStore_GameContinuesDuringOutage(t *testing.T) {
 	n := start(t, "n1", func(c *config.Config) {
 		c.Store = url
 		c.Idle = time.Second
+		c.Heartbeat = 10 * time.Minute // Ann answers no PING while the others take their turns
 	})
 	testkit.Await(t, "a table", func() bool { return n.router.Table().Term > 0 })
 	dan := dial(t, "dan", n)
