@@ -269,6 +269,15 @@ func (s *stack) run(name string, args ...string) string {
 	return out
 }
 
+// pause freezes a container. With cgroup v1 that may take several tries.
+func (s *stack) pause(container string) {
+	s.t.Helper()
+	s.await(time.Minute, "a paused container", func() error {
+		_, err := s.try("docker", "pause", container)
+		return err
+	})
+}
+
 // gamed runs this tree's gamed on this machine with a node's admin port, and decodes its JSON output.
 func (s *stack) gamed(n int, into any, args ...string) error {
 	out, err := s.try(testkit.Gamed(s.t), append(args, "-o", "json", "--admin", s.admin[n])...)

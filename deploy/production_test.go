@@ -261,7 +261,7 @@ func TestCompose_Monitoring(t *testing.T) {
 			awaitSeries(`gamed_node_ready{instance="gamed-4",node="gamed-4"} == 1`, 1)
 		}},
 		{"the proxy hangs, and so backups stop", func(t *testing.T) {
-			s.run("docker", "pause", s.service("proxy"))
+			s.pause(s.service("proxy"))
 			defer s.run("docker", "unpause", s.service("proxy"))
 			hooks.await(t, "/person", "ProxyDown", "firing")
 			hooks.await(t, "/person", "BackupOverdue", "firing")

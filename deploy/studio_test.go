@@ -176,7 +176,7 @@ func (s *studio) testStoppedNodes(t *testing.T) {
 	s.awaitHealthy(5)
 
 	s.run("docker", "rm", "--force", s.container(4))
-	s.run("docker", "pause", s.container(1))
+	s.pause(s.container(1))
 	s.mustFail("./cluster.sh upgrade "+s.image, "do not run: gamed-2 gamed-5.")
 	s.mustFail("./cluster.sh scale 3", "do not run: gamed-2.")
 

@@ -85,9 +85,17 @@ func (c *Compose) applyFault(ctx context.Context, s faultStep) error {
 		return c.splitNetwork(ctx, s.groups)
 	}
 	c.down[s.node] = command[1]
-	_, err := commandOutput(ctx, "docker", command[0], c.ids[s.node])
+
+	var err error
+	wait.Within(ctx, freezeTimeout, func() bool {
+		_, err = commandOutput(ctx, "docker", command[0], c.ids[s.node])
+		return err == nil || !strings.Contains(err.Error(), "unable to freeze")
+	})
 	return err
 }
+
+// freezeTimeout is how long docker pause is tried. With cgroup v1 on a busy machine runc may give up, and expects its caller to retry.
+const freezeTimeout = 30 * time.Second
 
 // splitNetwork makes each container drop the packets of the other groups; without groups it heals. `docker network disconnect` would cut
 // the players off too, and could not leave two nodes together.
