@@ -112,7 +112,7 @@ func (c *Conn) countAndLimitBuffers(census *budget.Census) {
 	if c.isInterleaved { // a room on any node may hold a view for this socket
 		level = memory.Level()
 	}
-	if bytes > smallBufferBytes && level >= budget.Short && memory.Refuses(address, bytes) {
+	if bytes > smallBufferBytes && level >= budget.Short && memory.IsLargeConsumer(address, bytes) {
 		c.abortToSaveMemory()
 	}
 	if c.tls != nil {

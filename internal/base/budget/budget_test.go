@@ -62,6 +62,9 @@ func TestBudget_StopsEqualPlayersAtSeventyPercent(t *testing.T) {
 		if got := b.Refuses(honest, 40<<10); got != want {
 			t.Errorf("40 KiB at %d%% usage: Refuses = %v, want %v", percent, got, want)
 		}
+		if b.IsLargeConsumer(honest, 40<<10) {
+			t.Errorf("a slow socket with one step of a view is closed at %d%% usage", percent)
+		}
 	}
 }
 

@@ -336,21 +336,29 @@ func (b *Budget) lacksRoomFor(unspent int64) bool {
 
 // Refuses reports whether a player from this address, who holds this many bytes, may not grow.
 func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
+	// A limit that depends on the average would rise with an attack, if all its players grow alike.
+	return b.IsCrowded() && bytes >= 2*Allowance || b.IsLargeConsumer(address, bytes)
+}
+
+// IsLargeConsumer reports whether a player or a socket from this address holds too many bytes for the memory pressure. Such a socket is
+// closed.
+func (b *Budget) IsLargeConsumer(address netip.Addr, bytes int) bool {
 	if !b.IsRefusing() {
 		return false
 	}
 
 	level := b.Level()
+	average := int(b.ranking.Load().average)
 	isLarge := b.IsLargeAddress(address)
 	switch {
 	case level == Full:
 		return true
 	case level == Shedding || isLarge:
 		return bytes >= Allowance
-	case b.IsCrowded(): // a limit that depends on the average would rise with an attack, if all its players grow alike
-		return bytes >= 2*Allowance
+	case level == Critical:
+		return bytes >= max(2*Allowance, average)
 	}
-	return bytes >= max(largePlayer, largeOverAverage*int(b.ranking.Load().average))
+	return bytes >= max(largePlayer, largeOverAverage*average)
 }
 
 // LargestAddress returns the large address that holds most, or else the largest site. Its name is "" if neither is large.
