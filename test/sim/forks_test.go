@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/store/storetest"
 )
 
 // A fork loses changes that are not durable: partitions start from the store, or a node that is cut off serves a history that it will
@@ -60,18 +62,33 @@ func (w *world) recordFork(kind consensus.NoticeKind) {
 	}
 }
 
+// noteLeftOut is called when n installs a table. The history of a node that is cut off forks where the majority went on without it.
+func (n *node) noteLeftOut(t *shard.Table) {
+	if t.IsCutOff {
+		return
+	}
+	n.leftOutAt = 0
+	for _, other := range n.w.slots {
+		if other != nil && other.leftOutAt == 0 && !t.Has(other.id) && t.Term > other.core.Router.Table().Term {
+			other.leftOutAt = n.w.now()
+		}
+	}
+}
+
 // watchForks is called in each step, and for each new table.
 func (w *world) watchForks() {
 	f, now := &w.forks, w.now()
-	if slices.ContainsFunc(w.slots, func(n *node) bool { return !n.dead && n.isCutOff }) {
-		f.add(now, now+step)
+	for _, n := range w.slots {
+		if !n.dead && n.isCutOff {
+			f.add(cmp.Or(n.leftOutAt, now), now+step)
+		}
 	}
 
 	if w.resets {
 		w.guesses.add(now, now+timing.Lease)
 	}
 
-	if !slices.ContainsFunc(w.slots, (*node).canPersistLobby) || slices.ContainsFunc(w.disks, (*disk).isImpaired) {
+	if !slices.ContainsFunc(w.slots, (*node).canPersistLobby) || slices.ContainsFunc(w.disks, w.isImpaired) {
 		f.healthyFrom = now
 	} else if now-f.healthyFrom > persistTime {
 		f.safeUntil = now - persistTime
@@ -94,4 +111,7 @@ func (n *node) canPersistLobby() bool {
 	})
 }
 
-func (d *disk) isImpaired() bool { return d.isFailing || d.gray.syncTime > 0 }
+// isImpaired reports whether a fault delays the writes of a machine. A slow write goes on after its disk was cured.
+func (w *world) isImpaired(d *disk) bool {
+	return d.isFailing || d.gray.syncTime > 0 || slices.ContainsFunc(w.stores(d), (*storetest.Memory).HasSlowWrite)
+}

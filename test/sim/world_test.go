@@ -161,6 +161,7 @@ type node struct {
 	busyUntil   time.Duration  // when its core has done the work so far
 	fullUntil   time.Duration  // see swallows
 	isCutOff    bool           // according to its last table
+	leftOutAt   time.Duration  // when the majority installed a table without it, after its own last one; 0: it has not
 	isCordoned  bool           // it is drained, but keeps running
 	isSavingLog bool
 	ends        map[shard.NodeID]*end
@@ -569,6 +570,7 @@ func (n *node) step(ev consensus.Event) {
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
 			n.isCutOff = a.Table.IsCutOff
 			n.hasLonePartition = slices.ContainsFunc(a.Table.Assignments[:], hasNoCopy)
+			n.noteLeftOut(a.Table)
 			n.w.watchForks()
 			n.w.aimer.noticeTable(n, a.Table)
 			n.core.Install(a.Table)

@@ -35,6 +35,7 @@ type Memory struct {
 	isDown        bool
 	isIncomplete  bool
 	extraDelay    time.Duration
+	slowUntil     time.Time // when the last write with an extraDelay ends
 	readDelay     time.Duration
 	locked        shard.PartitionSet
 	saves, writes int
@@ -129,6 +130,9 @@ func (m *Memory) Usage() (saves, writes int) {
 func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
 	m.mu.Lock()
 	delay := m.Delay + m.extraDelay
+	if end := time.Now().Add(delay); m.extraDelay > 0 && end.After(m.slowUntil) {
+		m.slowUntil = end
+	}
 	m.saves++
 	for i := range batches {
 		m.writes += len(batches[i].Writes)
@@ -325,6 +329,13 @@ func (m *Memory) SetSlow(extra time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.extraDelay = extra
+}
+
+// HasSlowWrite reports whether a write that SetSlow has delayed is still under way.
+func (m *Memory) HasSlowWrite() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return time.Now().Before(m.slowUntil)
 }
 
 // SetSlowReads makes each read of entities return up to this long after it has seen them.
