@@ -285,9 +285,9 @@ func (p *partition) addLoadedRecord(found *store.Record) {
 // mayBeUnacknowledged reports whether a version in the owner's files may be one that an earlier process wrote, and never acknowledged.
 // That does not matter if this disk is the only one, and one is enough. Restored state counts as acknowledged (rule 8).
 func (p *partition) mayBeUnacknowledged(v store.Version) bool {
-	isFromBeforeStart := v.Term < p.assignment.StartTerm && v.Term > p.parent.Table().ImportedTerm
+	isOfEarlierHistory := v.Term < p.assignment.HistoryTerm() && v.Term > p.parent.Table().ImportedTerm
 	hasOtherDisks := len(p.assignment.Replicas) > 1 || p.needsTwoDisks()
-	return isFromBeforeStart && hasOtherDisks || v.IsZero()
+	return isOfEarlierHistory && hasOtherDisks || v.IsZero()
 }
 
 // ownerStateIfRestoreDue returns the owner's state of a partition that has to be restored now, or nil.
@@ -476,6 +476,7 @@ func (p *partition) preloadFromFiles(ownerVersions map[string]store.Version) (is
 		for i := 0; i < len(found) && p.role == shard.Filling && p.reads.drops == drops; i++ {
 			r := p.addRecord(found[i].Key)
 			r.version = found[i].Version
+			r.durable = r.version // files do not say whether a change is durable
 			r.sections = state.Pack(found[i].Sections)
 		}
 		p.askToRepeatVersionCheck()

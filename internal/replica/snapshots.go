@@ -94,7 +94,7 @@ func (p *partition) queueSnapshot(f *follower, key string) {
 }
 
 // queueUnstoredDurableStates sends a returning node the entities whose durable changes still wait for a disk, even if it has the same
-// versions in its files. Files do not say that a change is durable. If that node took over, it would acknowledge such a change too early.
+// versions in its files. A node of 0.5.0 does not take those for durable. If it took over, it would acknowledge such a change too early.
 func (p *partition) queueUnstoredDurableStates(f *follower) {
 	if !p.stored.Before(p.owner.durable) {
 		return

@@ -230,11 +230,11 @@ var mutants = []mutant{
 	{
 		name:    "restart-forgets-durable",
 		promise: "on two disks",
-		file:    "internal/replica/owner.go",
-		old:     "p.queueUnstoredDurableStates(f)",
-		new:     "",
+		file:    "internal/replica/load.go",
+		old:     "r.durable = r.version // files",
+		new:     "// files",
 		folder:  "test/sim",
-		tests:   "TestSimRestart_KnowsWhichChangesAreDurable",
+		tests:   "TestSimRollback_ShowsNoUnacknowledgedDeposit",
 	},
 	{
 		name:    "restore-needs-one-disk",
@@ -253,6 +253,15 @@ var mutants = []mutant{
 		new:     "",
 		folder:  "test/sim",
 		tests:   "TestSimRestore_OnlyDurableWorkWaits",
+	},
+	{
+		name:    "rollback-trusts-its-files",
+		promise: "after a lost node was removed",
+		file:    "internal/replica/load.go",
+		old:     "v.Term < p.assignment.HistoryTerm()",
+		new:     "v.Term < p.assignment.StartTerm",
+		folder:  "test/sim",
+		tests:   "TestSimRollback_ShowsNoUnacknowledgedDeposit",
 	},
 	{
 		name:    "lost-node-lowers-copies",

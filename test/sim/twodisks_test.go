@@ -147,6 +147,48 @@ func TestSimLastMember_ShowsNoUnacknowledgedDeposit(t *testing.T) {
 	})
 }
 
+// A deposit is only on the disk of a holder that crashes. The other two are given up, so the partition goes on from that disk. A former
+// copy has by then read the deposit into memory, because the owner had the same version.
+func TestSimRollback_ShowsNoUnacknowledgedDeposit(t *testing.T) {
+	for _, role := range []shard.Role{shard.Owner, shard.Copy} {
+		t.Run(role.String(), func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) { w.rollBackToDiskOf(role) })
+		})
+	}
+}
+
+func (w *world) rollBackToDiskOf(role shard.Role) {
+	w.buildCluster(5, 0, true, "files")
+	ann := w.addClient("ann")
+	w.settle()
+	table, partition := w.newestTable(), shard.PartitionOf(annKey)
+	last := w.nodeNamed(table.NodesWithRole(role, partition)[0].Name)
+	lost := slices.DeleteFunc(w.nodesExcept(last), func(n *node) bool { return !table.Roles(n.id)[partition].IsHolder() })
+
+	for _, n := range lost {
+		w.disks[n.slot].files.SetSlow(time.Minute)
+	}
+	ann.deposit()
+	w.run(300*time.Millisecond, nil)
+	w.drops = func(e *envelope.Envelope) bool { return e.Kind == envelope.Replicate }
+	last.kill(false)
+	w.run(500*time.Millisecond, nil)
+	w.start(last.slot)
+	w.run(1500*time.Millisecond, nil)
+
+	for _, n := range lost {
+		w.replaceDisk(n)
+	}
+	w.run(3*time.Second, nil)
+	for _, n := range lost {
+		w.slots[last.slot].Submit(consensus.Forget{Name: n.id.Name})
+	}
+	w.expect(10*time.Second, "a rollback", func() bool { return w.newestTable().Assignments[partition].RollbackTerm != 0 })
+	w.expectNever(10*time.Second, "a deposit is acknowledged on one disk", ann.hasReplies)
+	w.drops = nil
+	w.expect(time.Minute, "the deposit, with a second disk", ann.hasReplies)
+}
+
 // cutPowerWithBadBlock leaves Ann's open deposit only on the disk of her owner, and then damages her record there.
 func (w *world) cutPowerWithBadBlock(isHidden bool) {
 	owner := w.ownerOf(annKey)
