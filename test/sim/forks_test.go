@@ -88,7 +88,7 @@ func (w *world) watchForks() {
 		w.guesses.add(now, now+timing.Lease)
 	}
 
-	if !slices.ContainsFunc(w.slots, (*node).canPersistLobby) || slices.ContainsFunc(w.disks, w.isImpaired) {
+	if !w.canPersistLobby() || slices.ContainsFunc(w.disks, w.isImpaired) {
 		f.healthyFrom = now
 	} else if now-f.healthyFrom > persistTime {
 		f.safeUntil = now - persistTime
@@ -98,9 +98,18 @@ func (w *world) watchForks() {
 	}
 }
 
-// canPersistLobby reports whether n owns the lobby, and reaches its copies. A database gets only what all copies have.
-func (n *node) canPersistLobby() bool {
-	w, partition := n.w, shard.PartitionOf(envelope.RoomKey(lobby))
+// canPersistLobby reports whether the lobby's changes can be persisted. A recent join is also a change of its player.
+func (w *world) canPersistLobby() bool {
+	canPersist := func(key string) bool {
+		return slices.ContainsFunc(w.slots, func(n *node) bool { return n.canPersist(shard.PartitionOf(key)) })
+	}
+	isJoinHeldUp := func(c *client) bool { return c.joined.until > w.forks.safeUntil && !canPersist(envelope.PlayerPrefix+c.name) }
+	return canPersist(envelope.RoomKey(lobby)) && !slices.ContainsFunc(w.clients, isJoinHeldUp)
+}
+
+// canPersist reports whether n owns a partition, and reaches its copies. A database gets only what all copies have.
+func (n *node) canPersist(partition uint16) bool {
+	w := n.w
 	if !n.runs() || n.isCutOff || w.now() >= n.lease || !n.core.Router.Owns(partition) {
 		return false
 	}
