@@ -73,6 +73,16 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 	}
 }
 
+// inheritHold keeps the pushes that were held back for a socket which is attached again. They count as sent, so no replay repeats them.
+func (r *relayWorker) inheritHold(sub *subscriber, held *heldPushes) {
+	if sub.held != nil {
+		sub.held.frames = held.frames
+		return
+	}
+	sub.held = held
+	r.holds[sub] = true
+}
+
 // releaseHoldOrRememberOffset releases a held stream: the client knows everything up to offset. If the Attach has not arrived yet, it
 // remembers the offset.
 func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, offset uint64) {

@@ -97,3 +97,21 @@ func TestState_WithoutHoldForcesResume(t *testing.T) {
 		}
 	})
 }
+
+// A room repeats an Attach that it could not send, and may do so twice.
+func TestHeldStream_SurvivesRepeatedAttach(t *testing.T) {
+	for name, hold := range map[string]envelope.Flags{"with hold": envelope.FlagHold, "without hold": 0} {
+		t.Run(name, func(t *testing.T) {
+			relayed(t, func(t *testing.T, batch *gate) {
+				ann := &socket{t: t}
+				batch.hold(ann, 4, nil)
+				batch.push(5, 6)
+				ann.want()
+
+				batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: hold, Topic: topic, Conn: 1, From: "ann", Offset: 6})
+				batch.relays.ReleaseStream(1, topic, 4)
+				ann.want(5, 6)
+			})
+		})
+	}
+}

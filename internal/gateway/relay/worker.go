@@ -289,7 +289,8 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	name := strings.Clone(e.Member())
 	// If the client got the topic's state before this Attach came, that state already reflects some pushes. Those are not replayed.
 	replay := framesAfter(e.Payload, max(r.offsetAlreadySent(rl, name, e), r.earlyReleases[e.Conn][e.Topic]))
-	if old := rl.members[name]; old != nil {
+	old := rl.members[name]
+	if old != nil {
 		r.removeSubscription(old.conn, rl.topic)
 		r.removeSubscriber(rl, old)
 	}
@@ -299,6 +300,9 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	rl.members[name] = sub
 	rl.order = append(rl.order, sub)
 	r.holdPushesUntilJoinReply(sub, e)
+	if old != nil && old.conn == e.Conn && old.held != nil {
+		r.inheritHold(sub, old.held)
+	}
 	r.conns[e.Conn] = append(r.conns[e.Conn], subscription{rl.topic, name})
 
 	if len(replay) > 0 {
