@@ -103,7 +103,9 @@ func (w *world) canPersistLobby() bool {
 	canPersist := func(key string) bool {
 		return slices.ContainsFunc(w.slots, func(n *node) bool { return n.canPersist(shard.PartitionOf(key)) })
 	}
-	isJoinHeldUp := func(c *client) bool { return c.joined.until > w.forks.safeUntil && !canPersist(envelope.PlayerPrefix+c.name) }
+	isJoinHeldUp := func(c *client) bool {
+		return c.joined.until > w.forks.safeUntil && !canPersist(envelope.PlayerPrefix+c.name)
+	}
 	return canPersist(envelope.RoomKey(lobby)) && !slices.ContainsFunc(w.clients, isJoinHeldUp)
 }
 
