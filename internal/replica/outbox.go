@@ -70,8 +70,8 @@ const (
 )
 
 // maxHeldEver is the hard limit on an entity's held messages, including those that no call has caused. For example, a room that tallies
-// the answers of a show sends a few to each node.
-var maxHeldEver = knob.New("outbox: all messages", 64<<10, 32)
+// the answers of a show sends a few to each node. The minimum must leave room for a reply after all that a room sends when it is loaded.
+var maxHeldEver = knob.New("outbox: all messages", 64<<10, 64)
 
 // MaxHeld is how many messages of one entity may wait. Beyond it, calls are rejected.
 var MaxHeld = knob.New("outbox: messages before calls are rejected", 1024, 4)
