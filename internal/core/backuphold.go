@@ -1,7 +1,6 @@
 package core
 
 import (
-	"bytes"
 	"strings"
 	"sync"
 
@@ -29,10 +28,8 @@ func (h *backupHold) holdIfDurableMessage(e *envelope.Envelope) (isHeld bool) {
 	defer h.mu.Unlock()
 
 	if h.backups > 0 && h.bytes < maxHeldBytes {
-		held := *e
-		held.Key = strings.Clone(e.Key)
+		held := e.Clone()
 		held.From = strings.Clone(e.From)
-		held.Payload = bytes.Clone(e.Payload)
 		h.held = append(h.held, held)
 		h.bytes = h.bytes + len(e.Payload) + 512
 	}

@@ -184,6 +184,7 @@ func New(opt Options) *Core {
 		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), c.findSink, c.Router, c.rooms.Metrics.Lost.Inc)
+	c.Gateway.Relays = c.Relays
 	c.Relays.Sender.Prober = c.Prober
 	c.Relays.MailboxBytes = opt.Memory.Share(mailboxShare)
 	o.MailboxBytes = opt.Memory.Share(mailboxShare)

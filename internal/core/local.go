@@ -104,7 +104,7 @@ func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
 func (c *Core) sendToNodeOrEntity(e *envelope.Envelope, node shard.NodeID) {
 	var err error
 	switch {
-	case e.Kind == envelope.Out && e.Topic == "" && node == c.Router.Self(): // the hot path: a reply for a socket of this node
+	case e.Kind == envelope.Out && node == c.Router.Self(): // the hot path: a reply for a socket of this node
 		c.Gateway.Write(e)
 	case node.IsZero():
 		err = c.Router.Route(e)
@@ -124,26 +124,12 @@ func (c *Core) handleUndeliverable(e *envelope.Envelope, reason error) {
 // HandleForNode implements shard.Local.
 func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
-	case envelope.Out:
-		if e.Flags.Has(envelope.FlagState) && !l.Gateway.AcceptStateOnce(e.Conn, e.Topic) {
-			l.Relays.Handle(e) // it is a duplicate, unless the relay has asked for it
-			return
-		}
-		if e.Topic == "" || len(e.Payload) > 0 || e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) {
-			l.Gateway.Write(e)
-		}
-		if e.Flags.Has(envelope.FlagState) {
-			l.Relays.RequireHold(e.Conn, e.Topic)
-		}
-		if e.Topic != "" { // the relay has held back the room's pushes until this reply
-			l.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
-		}
-	case envelope.AskSeen, envelope.AskOpen:
+	case envelope.Out, envelope.AskSeen, envelope.AskOpen:
 		l.Gateway.Write(e)
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall, envelope.AskReceipt:
 		l.Relays.Handle(e)
 	case envelope.Repair:
-		l.Gateway.AcceptStateOnce(e.Conn, e.Topic) // so the state that follows goes to the relay
+		l.Gateway.ExpectRepair(e.Conn, e.Topic)
 		l.Relays.Handle(e)
 	case envelope.NodeReply:
 		l.calls.complete(e)

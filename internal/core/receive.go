@@ -1,8 +1,6 @@
 package core
 
 import (
-	"bytes"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,9 +68,7 @@ func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID,
 	case maxEarlyBytes.IsReached(int(early.bytes.Load())):
 		localNode{c}.HandleRefused(from, e, shard.ErrBusy)
 	default:
-		m := earlyMessage{*e, time.Now()}
-		m.Key = strings.Clone(e.Key)
-		m.Payload = bytes.Clone(e.Payload)
+		m := earlyMessage{e.Clone(), time.Now()}
 		if early.queues == nil {
 			early.queues = map[earlyKey][]earlyMessage{}
 		}

@@ -13,6 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -109,6 +111,14 @@ type Envelope struct {
 	Node    NodeID // the gateway of the client's socket
 	Conn    uint64 // the number of the socket on Node
 	Session string // the client's session
+}
+
+// Clone returns a copy that may be kept: its Key and Payload do not alias the decoded bytes.
+func (e *Envelope) Clone() Envelope {
+	c := *e
+	c.Key = strings.Clone(e.Key)
+	c.Payload = slices.Clone(e.Payload)
+	return c
 }
 
 // NewestTerm returns the term (version) of the cluster's table that a node must have to validate the message.

@@ -49,10 +49,18 @@ type Conn interface {
 	Close()
 }
 
+// Relays write the rooms' streams to the sockets; relay.Relays describes the methods.
+type Relays interface {
+	ReleaseStream(conn uint64, topic string, offset uint64)
+	InsertState(state *envelope.Envelope, isFirst bool, done func())
+}
+
 // Gateway manages the sockets of one node. Its methods do not block and are safe for concurrent use.
 type Gateway struct {
 	// AfterWelcome, if not nil, is called when a connection has received its WELCOME. It must not block. Set it before the first Hello.
 	AfterWelcome func(c Conn, w wire.Welcome)
+	// Relays must be set before the first Hello.
+	Relays Relays
 	// Sender decides about resends. Set it before the first Hello.
 	Sender resend.Sender
 	// HasMajority reports whether this node is in touch with the cluster's majority. It is nil unless nodes serve while they are cut off. Set
@@ -80,6 +88,8 @@ type socket struct {
 
 	isBacklogWatched atomic.Bool   // the player's entity is notified until the client has caught up
 	countedTopics    atomic.Uint64 // see CountTopic
+	// behindState is nil unless a state is with a relay. It changes under mu, which also guards the queue.
+	behindState atomic.Pointer[writeQueue]
 
 	mu              sync.Mutex // guards the fields below
 	key             string     // of the player; see redirect
@@ -245,6 +255,21 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if e.Key != "" { // tell the owner that the socket is gone
 			_ = g.router.Route(new(envelope.NewGone(e.Key, e.Conn, 0))) // otherwise it asks again
 		}
+	case sock.queueIfBehindState(e):
+	case e.Flags.Has(envelope.FlagState):
+		g.passStateToRelay(sock, e)
+	default:
+		g.write(sock, e)
+	}
+}
+
+// write handles a message that is no state, and whose turn has come.
+func (g *Gateway) write(sock *socket, e *envelope.Envelope) {
+	if e.Kind == envelope.Out && e.Topic != "" { // the relay has held back the room's pushes until this reply
+		defer g.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
+	}
+
+	switch {
 	case e.Flags.Has(envelope.FlagAudit): // the socket is open, as the owner believes
 	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {

@@ -135,10 +135,6 @@ func TestOpenCalls_FollowRouteChanges(t *testing.T) {
 	g.Write(&envelope.Envelope{Conn: 1, Payload: wire.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
 	g.Frames(r, calls(7))
 	r.want("the entity has rejected a duplicate call", "b:7 client:7=unavailable b:7")
-
-	if !g.AcceptStateOnce(1, "chat:a") || g.AcceptStateOnce(1, "chat:a") || !g.AcceptStateOnce(1, "chat:b") {
-		t.Error("AcceptStateOnce did not return true exactly once per topic")
-	}
 }
 
 func TestWrite_PromisesHeartbeatsBeforeReply(t *testing.T) {

@@ -3,10 +3,12 @@ package gateway
 import (
 	"slices"
 	"strings"
+	"unsafe"
 
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/wire"
+	"gamed/protocol"
 )
 
 // WELCOME announces the push "state" for each topic that the client has missed. The player's request for it is not replicated, and the
@@ -32,15 +34,15 @@ func (g *Gateway) requestDueStates(sock *socket) {
 	}
 }
 
-// AcceptStateOnce reports whether a room's state should be sent to a connection, which is true only once for each topic. Each repeated
-// HELLO makes the player's owner send the state again, but the topic's pushes are held back only until the first state. A later state could
-// overtake pushes, or undo them.
-func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
-	sock := g.findSocket(conn)
-	if sock == nil {
-		return false
+// ExpectRepair tells the gateway that the relay is about to ask for a topic's state on its own.
+func (g *Gateway) ExpectRepair(conn uint64, topic string) {
+	if sock := g.findSocket(conn); sock != nil {
+		sock.noteState(topic)
 	}
+}
 
+// noteState reports whether this is the socket's first state of a topic. Each repeated HELLO makes the player's owner send it again.
+func (sock *socket) noteState(topic string) (isFirst bool) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
@@ -50,4 +52,72 @@ func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
 
 	sock.topicsWithState = append(sock.topicsWithState, strings.Clone(topic))
 	return true
+}
+
+// A state has a place in two orders. The topic's relay writes it, so that it neither overtakes the room's pushes nor undoes them. What the
+// player's entity has sent after it waits until then, so that the state undoes no reply and no push of the player's own stream.
+
+// writeQueue holds the messages that wait for a state, in the order of their arrival.
+type writeQueue struct {
+	messages []envelope.Envelope
+	bytes    int
+}
+
+// maxBytesBehindState limits a writeQueue. It fills only for as long as a relay needs for its mailbox.
+const maxBytesBehindState = 2 * envelope.MaxSize
+
+func queuedSize(e *envelope.Envelope) int { return int(unsafe.Sizeof(*e)) + len(e.Payload) }
+
+// queueIfBehindState reports whether e has to wait, and keeps a copy of it then. If e is a state that need not wait, later messages do.
+func (sock *socket) queueIfBehindState(e *envelope.Envelope) bool {
+	isState := e.Flags.Has(envelope.FlagState)
+	if !isState && sock.behindState.Load() == nil {
+		return false
+	}
+
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+
+	q := sock.behindState.Load()
+	switch {
+	case q == nil && isState:
+		sock.behindState.Store(&writeQueue{})
+	case q == nil:
+	case q.bytes+queuedSize(e) > maxBytesBehindState:
+		sock.conn.Goaway(protocol.CodeUnavailable, "too much came after a topic's state: resume", 0)
+	default:
+		q.messages = append(q.messages, e.Clone())
+		q.bytes += queuedSize(e)
+	}
+	return q != nil
+}
+
+// takeQueued returns the next message that has waited. If there is none it returns nil, and later messages do not wait.
+func (sock *socket) takeQueued() *envelope.Envelope {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+
+	q := sock.behindState.Load()
+	if len(q.messages) == 0 {
+		sock.behindState.Store(nil)
+		return nil
+	}
+
+	e := q.messages[0]
+	q.messages[0] = envelope.Envelope{}
+	q.messages = q.messages[1:]
+	q.bytes -= queuedSize(&e)
+	return &e
+}
+
+func (g *Gateway) passStateToRelay(sock *socket, state *envelope.Envelope) {
+	g.Relays.InsertState(state, sock.noteState(state.Topic), func() {
+		for e := sock.takeQueued(); e != nil; e = sock.takeQueued() {
+			if e.Flags.Has(envelope.FlagState) {
+				g.passStateToRelay(sock, e)
+				return
+			}
+			g.write(sock, e)
+		}
+	})
 }

@@ -201,9 +201,7 @@ func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor
 		case running != nil && running.fn != nil:
 			found.activity = "task"
 		case running != nil:
-			e := running.env
-			e.Key = strings.Clone(e.Key)
-			e.Payload = slices.Clone(e.Payload)
+			e := running.env.Clone()
 			found.key = e.Key
 			found.activity = e.Summary()
 			if level == actor.Blocked && isSheddable(&e) {

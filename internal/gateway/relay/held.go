@@ -105,17 +105,33 @@ func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, off
 	}
 }
 
-// RequireHold is called when a topic's state has gone to a connection, before ReleaseStream. If the stream was not held back, its pushes
-// may be on either side of the state, so the client has to resume. That happens when a move of the room loses the Attach with FlagHold.
-// A client can provoke it too, with a join during its resume, so no play clock waits for it.
-func (rs *Relays) RequireHold(conn uint64, topic string) {
-	topic = strings.Clone(topic)
-	check := func(r *relayWorker) {
-		if sub := r.subscriberOf(conn, topic); sub != nil && sub.held == nil {
-			sub.sink.Goaway(protocol.CodeUnavailable, "the state of "+topic+" is out of order: resume", 0)
-		}
+// InsertState writes the push "state" at its place in a connection's stream, and then calls done on the relay's goroutine. isFirst says
+// that the client waits for it; otherwise it is written only if the stream is held back for it. It copies state.
+func (rs *Relays) InsertState(state *envelope.Envelope, isFirst bool, done func()) {
+	e := state.Clone()
+	task := func(r *relayWorker) {
+		r.insertState(&e, isFirst)
+		done()
 	}
-	_ = rs.mailboxOf(topic).PutAlways(relayItem{task: check}) // if the mailbox is closed, the connections are closed too
+	_ = rs.mailboxOf(e.Topic).PutAlways(relayItem{task: task}) // if the mailbox is closed, the connections are closed too
+}
+
+func (r *relayWorker) insertState(state *envelope.Envelope, isFirst bool) {
+	sub := r.subscriberOf(state.Conn, state.Topic)
+	sink := r.relays.lookup(state.Conn)
+	isHeld := sub != nil && sub.held != nil
+	switch {
+	case sink == nil || !isHeld && !isFirst:
+	case isHeld && sub.held.isRepair:
+		r.finishRepair(sub, state)
+	case isHeld || sub == nil: // the stream begins with this state
+		sink.Push(state.Payload, nil)
+		r.releaseHoldOrRememberOffset(state.Conn, state.Topic, state.Offset)
+	default:
+		// The client may have later pushes. That happens when a move of the room loses the Attach with FlagHold. A client can provoke it
+		// too, with a join during its resume, so no play clock waits for it.
+		sink.Goaway(protocol.CodeUnavailable, "the state of "+state.Topic+" is out of order: resume", 0)
+	}
 }
 
 // subscriberOf returns nil if the connection does not get the topic.

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"gamed/internal/envelope"
 	"gamed/internal/wire"
@@ -15,6 +16,29 @@ func (batch *gate) hold(ann *socket, offset uint64, replay []byte) {
 	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagMissed, Topic: topic, Conn: 1,
 		From: "ann", Offset: offset,
 		Payload: replay})
+}
+
+// state sends Ann's socket the topic's state at an offset.
+func (batch *gate) state(offset uint64, isFirst bool) {
+	e := envelope.NewOut(1, envelope.FlagState, wire.AppendPush(nil, topic, offset, "state", nil))
+	e.OpenTopic(topic, offset)
+	batch.relays.InsertState(&e, isFirst, func() {})
+}
+
+// The socket is attached a second time while the relay is still writing the first stream.
+func TestState_FollowsQueuedPushes(t *testing.T) {
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 1)
+		ann.pause = make(chan struct{})
+		batch.push(2)
+		synctest.Wait()
+		batch.push(3, 4)
+		batch.hold(ann, 4, nil)
+		batch.push(5, 6)
+		batch.state(5, true)
+		close(ann.pause)
+		ann.want(2, 3, 4, 5, 6)
+	})
 }
 
 // An announcement has no offset. If it follows the last push that the state contains, it may be missing from the state.
@@ -82,15 +106,15 @@ func TestState_WithoutHoldForcesResume(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
 		batch.hold(ann, 4, nil)
-		batch.relays.RequireHold(1, topic)
-		batch.relays.ReleaseStream(1, topic, 4)
+		batch.state(4, true)
 		batch.push(5)
-		ann.want(5)
+		batch.state(4, false)
+		ann.want(4, 5)
 		if ann.away != nil {
-			t.Fatal("GOAWAY for a state whose stream was held back")
+			t.Fatal("GOAWAY for a state whose stream was held back, or for its duplicate")
 		}
 
-		batch.relays.RequireHold(1, topic)
+		batch.state(4, true)
 		ann.want()
 		if ann.away == nil {
 			t.Error("no GOAWAY for a state that may be older than push 5")

@@ -109,7 +109,7 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	it.env.Payload = append([]byte(nil), e.Payload...)
 
 	box := rs.mailboxes[hash%uint64(len(rs.mailboxes))]
-	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall || e.Kind == envelope.Out {
+	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall {
 		_ = box.PutAlways(it) // there is at most one for each connection and topic; if the mailbox is closed, the connections are closed too
 		return
 	}

@@ -44,22 +44,17 @@ func (r *relayWorker) beginRepair(rl *topicRelay, e *envelope.Envelope) {
 	rl.received.Add(e.Ref)
 }
 
-// insertState writes the push "state" at its offset among the pushes that are held back. Without a hold it is a duplicate.
-func (r *relayWorker) insertState(rl *topicRelay, state *envelope.Envelope) {
-	sub := r.subscriberOf(state.Conn, rl.topic)
-	switch {
-	case sub == nil || sub.held == nil:
-	case !sub.held.isRepair: // the socket has resumed, and its stream begins with this state
-		sub.sink.Push(state.Payload, nil)
-		r.releaseHeldPushes(sub, state.Offset)
-	case state.Offset > rl.deliveredOffset: // the client would discard the pushes that are still on their way
+// finishRepair writes the push "state" at its offset among the pushes that are held back.
+func (r *relayWorker) finishRepair(sub *subscriber, state *envelope.Envelope) {
+	if state.Offset > r.topics[state.Topic].deliveredOffset { // the client would discard the pushes that are still on their way
 		r.abortRepair(sub)
-	default:
-		held := sub.held.frames
-		before := len(held) - len(framesAfter(held, state.Offset))
-		sub.sink.Push(append(held[:before:before], state.Payload...), nil)
-		r.releaseHeldPushes(sub, state.Offset)
+		return
 	}
+
+	held := sub.held.frames
+	before := len(held) - len(framesAfter(held, state.Offset))
+	sub.sink.Push(append(held[:before:before], state.Payload...), nil)
+	r.releaseHeldPushes(sub, state.Offset)
 }
 
 func (r *relayWorker) abortRepair(sub *subscriber) {

@@ -159,10 +159,6 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
 	case it.task != nil:
 		it.task(r)
-	case it.env.Kind == envelope.Out:
-		if rl := r.topics[it.env.Topic]; rl != nil {
-			r.insertState(rl, &it.env)
-		}
 	case r.checkAndUpdateTerm(&it.env):
 	case it.env.Kind == envelope.RollCall:
 		envelope.Open(&it.env, func(page *stream.RollCall) {
