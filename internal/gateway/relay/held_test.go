@@ -41,6 +41,27 @@ func TestState_FollowsQueuedPushes(t *testing.T) {
 	})
 }
 
+// When a crowd resumes, states and pushes alternate.
+func TestState_CostsOthersNoWrite(t *testing.T) {
+	relayed(t, func(t *testing.T, batch *gate) {
+		bob := batch.attach("bob", 2, 1)
+		ann := &socket{t: t}
+		batch.hold(ann, 1, nil)
+		synctest.Wait()
+		bob.pause = make(chan struct{})
+		batch.push(2)
+		synctest.Wait()
+		batch.push(3, 4)
+		batch.state(3, true)
+		batch.push(5)
+		close(bob.pause)
+		ann.want(3, 4, 5)
+		if got, writes := bob.take(); writes != 2 {
+			t.Errorf("Bob got %v in %d writes, want 2 writes", got, writes)
+		}
+	})
+}
+
 // An announcement has no offset. If it follows the last push that the state contains, it may be missing from the state.
 func TestHeldStream_DeliversAnnouncements(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
@@ -115,7 +136,7 @@ func TestState_WithoutHoldForcesResume(t *testing.T) {
 		}
 
 		batch.state(4, true)
-		ann.want()
+		ann.want(4) // without it, the client would resume after 5, and never get the state
 		if ann.away == nil {
 			t.Error("no GOAWAY for a state that may be older than push 5")
 		}

@@ -72,6 +72,8 @@ type relayItem struct {
 	wasSentAway  bool               // with closedConn, see stoppage.EndedSocket
 	probe        *pendingClockProbe // not nil: a probe to reply to
 	releasedConn uint64             // not 0: the connection for which the stream of env.Topic continues after env.Offset
+	afterState   func()             // not nil: env is a state, see InsertState
+	isFirstState bool
 	task         func(*relayWorker) // not nil: a function to run
 }
 

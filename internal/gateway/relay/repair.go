@@ -51,6 +51,7 @@ func (r *relayWorker) finishRepair(sub *subscriber, state *envelope.Envelope) {
 		return
 	}
 
+	r.flushBatch()
 	held := sub.held.frames
 	before := len(held) - len(framesAfter(held, state.Offset))
 	sub.sink.Push(append(held[:before:before], state.Payload...), nil)

@@ -157,6 +157,9 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		r.answerClockProbe(it.probe)
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
+	case it.afterState != nil:
+		r.insertState(&it.env, it.isFirstState)
+		it.afterState()
 	case it.task != nil:
 		it.task(r)
 	case r.checkAndUpdateTerm(&it.env):
@@ -195,7 +198,7 @@ func (r *relayWorker) handleItem(it *relayItem) {
 // keepsBatchOpen reports whether an item can be handled before the collected pushes are written. When a crowd enters a room, joins and
 // pushes alternate, and a write for each push would cost the square of the crowd.
 func (r *relayWorker) keepsBatchOpen(it *relayItem) bool {
-	isJoin := it.env.Kind == envelope.Attach || it.env.Kind == envelope.RollCall || it.releasedConn != 0
+	isJoin := it.env.Kind == envelope.Attach || it.env.Kind == envelope.RollCall || it.releasedConn != 0 || it.afterState != nil
 	return r.batch.relay != nil && r.batch.relay.topic == it.env.Topic && (isJoin || it.env.Kind == envelope.Push)
 }
 
