@@ -370,7 +370,7 @@ func (d *demo) hostShowsInLoop(ctx, allowNextShow context.Context) {
 		show := d.randomShow()
 		d.printLine("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
 		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // so each island has a bot in the show; a late island would only watch
-		h := &autohost.Quizmaster{Addrs: d.playerAddrs(i), Topic: d.showTopic(), Show: show, MinPlayers: enough, WaitTimeout: 10 * time.Second,
+		h := &autohost.Quizmaster{Addrs: d.playerAddrs(i), Topic: d.showTopic(), Show: show, MinPlayers: enough, WaitTimeout: time.Minute,
 			Logf:    func(string, ...any) {},
 			OnEvent: func(event string, p client.Payload) { d.printLine("%s", d.env.DescribePush(d.showTopic(), event, p)) }}
 		h.Login.Name = "host"
