@@ -255,6 +255,9 @@ func (c *Client) handlePush(f *wire.Push) {
 	}
 	isReset := topic == "" && string(f.Event) == wire.EventOffsetReset // the offsets before it were skipped, and no push has them
 	isDuplicate := !fresh && string(f.Event) != "state"                // a push "state" may repeat the offset of the last push
+	if !fresh && !isDuplicate {
+		c.seen.rewind(topic, f.Offset)
+	}
 	if isDuplicate && !c.seen.takeOvertaken(topic, f.Offset) {
 		c.stats.Duplicates++
 	} else if missing > 0 && !isReset {

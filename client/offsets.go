@@ -44,6 +44,13 @@ func (o topicOffsets) recordPushOffset(topic []byte, offset uint64) (name string
 	return st.topic, true, firstMissing
 }
 
+// rewind makes the pushes after a state new again, because the state has undone them.
+func (o topicOffsets) rewind(topic string, offset uint64) {
+	if st := o[topic]; st != nil {
+		*st = topicOffset{topic: topic, seen: offset}
+	}
+}
+
 // recordJoinOffset takes the stream's position from the reply to a join. offsetAtSend is the last offset seen when the join was sent. If
 // the position is lower, the room's stream has restarted. Pushes may have arrived before the reply.
 func (o topicOffsets) recordJoinOffset(topic string, offset, offsetAtSend uint64) {

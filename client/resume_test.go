@@ -323,6 +323,28 @@ func TestStream_JumpOfOwnStreamIsNoGap(t *testing.T) {
 	})
 }
 
+func TestStream_StateReplacesOffset(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		pushes := make(chan Push, 64)
+		got := dial(t, Options{Dialer: dialer, OnPush: func(p Push) { pushes <- p }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
+
+		p.push("chat:a", 5)
+		p.send(wire.AppendPush(nil, "chat:a", 4, "state", part.EmptyMap))
+		p.push("chat:a", 5)
+		p.push("chat:a", 6)
+		for _, want := range []uint64{5, 4, 5, 6} {
+			if push := <-pushes; push.Offset != want {
+				t.Fatalf("push = %+v, want the offset %d", push, want)
+			}
+		}
+	})
+}
+
 func TestStream_PushesBeforeJoinReply(t *testing.T) {
 	st := topicOffsets{}
 	st.recordPushOffset([]byte("chat:a"), 8)
