@@ -12,11 +12,11 @@ import (
 // Example: Ann pays, loses the reply with her connection, and retries at such a node. Its copy of her account has no coins yet.
 type doubtfulCalls struct {
 	highestRef uint64 // that the client has used so far
-	upTo       uint64 // the highestRef of HELLO, or of when this node last had its majority
+	upTo       uint64 // the highestRef of HELLO, or of when the calls were last routed by an agreed table
 }
 
 // trackDoubts is called before a socket's calls are sent. read may be nil. The caller holds the socket's mutex.
-func (g *Gateway) trackDoubts(now time.Time, sock *socket, read *clientRead) {
+func (g *Gateway) trackDoubts(sock *socket, read *clientRead) {
 	if g.HasMajority == nil {
 		return
 	}
@@ -25,7 +25,7 @@ func (g *Gateway) trackDoubts(now time.Time, sock *socket, read *clientRead) {
 	for i := 0; read != nil && i < len(read.frames); i++ {
 		d.highestRef = max(d.highestRef, read.frames[i].ref)
 	}
-	if g.HasMajority(now) {
+	if !g.router.Table().IsCutOff { // even without a lease, because this node may still reach the owner
 		d.upTo = d.highestRef
 	}
 }

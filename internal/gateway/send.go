@@ -104,7 +104,7 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	g.trackDoubts(now, sock, read)
+	g.trackDoubts(sock, read)
 	if g.updateRoute(sock) { // any other backlog waits for Sweep, or each tiny read could cause a copy of it
 		g.flush(sock)
 	}
@@ -189,7 +189,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 		return
 	}
 
-	g.trackDoubts(now, sock, nil)
+	g.trackDoubts(sock, nil)
 	g.flush(sock)
 	limit := timing.CallTimeout
 	if sock.hasBacklog && sock.calls.hasWaitedFor(now, timing.CallWithoutOwner) {
