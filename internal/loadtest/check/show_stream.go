@@ -227,8 +227,8 @@ func (j *showJudge) checkAndKeepResult(t *showPush) {
 // checkPushesAcrossPowerCut checks the room's pushes without their offsets and order, which a restart from the store may change. A result
 // and the winners may come twice, but must say the same: players have seen them.
 func (j *showJudge) checkPushesAcrossPowerCut() {
-	isChecked := map[string]bool{}  // by payload
-	contents := map[string]string{} // by event and question
+	isChecked := map[string]bool{}   // by payload
+	earlier := map[string]showPush{} // by event and question
 	for _, p := range j.players {
 		for _, v := range p.Pushes {
 			if v.Topic != j.Topic || v.Event == "state" || isChecked[string(v.Payload)] {
@@ -242,14 +242,21 @@ func (j *showJudge) checkPushesAcrossPowerCut() {
 			}
 
 			name := fmt.Sprint(t.event, " ", t.question)
-			content := fmt.Sprint(*t)
-			if before, known := contents[name]; known && before != content {
-				j.Add(StreamDiffers, "%s was %s, and %s got %s", name, before, p.Name, content)
+			if before, known := earlier[name]; known && !j.isRepetition(before, *t) {
+				j.Add(StreamDiffers, "%s was %v, and %s got %v", name, before, p.Name, *t)
 			}
-			contents[name] = content
+			earlier[name] = *t
 			j.checkAndKeepPush(t)
 		}
 	}
+}
+
+// isRepetition reports whether two pushes say the same. A show for points counts latecomers, and a cheater may come between the two.
+func (j *showJudge) isRepetition(a, b showPush) bool {
+	if j.Show.IsForPoints && max(a.alive-b.alive, b.alive-a.alive) <= int64(len(j.Cheaters)) {
+		b.alive = a.alive
+	}
+	return fmt.Sprint(a) == fmt.Sprint(b)
 }
 
 func (j *showJudge) checkAndKeepPush(t *showPush) {
