@@ -15,6 +15,12 @@ namespace UnityEngine {
     }
 }
 
+// AsyncVoid tells when an async void method has ended. The push "said" may come before the reply that Start awaits.
+class AsyncVoid : System.Threading.SynchronizationContext {
+    public volatile bool HasEnded;
+    public override void OperationCompleted() => HasEnded = true;
+}
+
 static class Recipes {
     static void Until(Func<bool> isDone, Action frame) {
         for (var end = DateTime.UtcNow.AddMinutes(1); !isDone(); System.Threading.Thread.Sleep(1)) {
@@ -37,8 +43,10 @@ static class Recipes {
         client.Name = null; // the test's node has authentication
         client.Token = token;
         Action<string> call = method => typeof(Chat).GetMethod(method, Private).Invoke(chat, null);
+        var start = new AsyncVoid();
+        System.Threading.SynchronizationContext.SetSynchronizationContext(start);
         call("Start");
-        Until(() => UnityEngine.Debug.Text.Contains("said hello"), () => call("Update"));
+        Until(() => start.HasEnded && UnityEngine.Debug.Text.Contains("said hello"), () => call("Update"));
         call("OnDestroy");
     }
 
