@@ -8,7 +8,7 @@ import (
 
 // Release is the release of gamed that this source is, or with "-dev" the one that it leads to. It is a constant because many builds have
 // no Git history to derive it from: those in a container, and those of a studio's module.
-const Release = "0.6.0-dev"
+const Release = "0.6.0"
 
 // namesRelease reports whether a program's version is that of gamed itself, as opposed to a commit or a studio's own version.
 func namesRelease(version string) bool { return strings.TrimPrefix(version, "v") == Release }
