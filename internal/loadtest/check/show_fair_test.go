@@ -167,6 +167,27 @@ func TestJudgeShow_AfterPowerCut(t *testing.T) {
 	}), []Kind{StreamDiffers})
 }
 
+func TestRepeatedResult_DiffersOnlyByLateCheaters(t *testing.T) {
+	first := showPush{event: "result", counts: []int64{2, 1}, alive: 3}
+	for _, c := range []struct {
+		name        string
+		isForPoints bool
+		counts      []int64
+		alive       int64
+		want        bool
+	}{
+		{"the cheater came", true, first.counts, 4, true},
+		{"more came than there are cheaters", true, first.counts, 5, false},
+		{"other answers", true, []int64{3, 1}, 4, false},
+		{"an elimination show admits nobody late", false, first.counts, 4, false},
+	} {
+		j := showJudge{ShowRecord: &ShowRecord{Show: Show{IsForPoints: c.isForPoints}, Cheaters: make([]*CheaterRecord, 1)}}
+		if got := j.isRepetition(first, showPush{event: "result", counts: c.counts, alive: c.alive}); got != c.want {
+			t.Errorf("%s: isRepetition = %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
 func TestQuestion_MayRepeat(t *testing.T) {
 	r := showOfOne("", 0, fate{turn: pressed(0, time.Second), isAccepted: true, isCounted: true})
 	ann := r.Bots[0]
