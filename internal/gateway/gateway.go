@@ -42,6 +42,7 @@ type Conn interface {
 	IsBehind(topic string) bool
 	Interleave()
 	SetInPlay(isInPlay bool)
+	ChargeWithheld(before, now int)
 	Welcome(frame []byte)
 	Send(frames []byte)
 	Push(frames []byte, marks []envelope.Mark)
@@ -201,6 +202,7 @@ func (g *Gateway) Closed(c Conn, hasStalled bool) (wasSentAway bool) {
 	sock := g.findSocket(c.ID())
 	sock.mu.Lock()
 	wasSentAway = hasStalled || sock.wasSentAway || g.isLeaving.Load()
+	sock.dropQueued()
 	sock.mu.Unlock()
 
 	var flags envelope.Flags
@@ -257,7 +259,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 	case sock.queueIfBehindState(e):
 	case e.Flags.Has(envelope.FlagState):
-		g.passStateToRelay(sock, e)
+		g.passStateToRelay(sock, new(e.Clone()))
 	default:
 		g.write(sock, e)
 	}

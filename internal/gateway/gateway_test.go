@@ -27,6 +27,7 @@ type rig struct {
 	isFull   bool          // the lane
 	paused   time.Duration // how long the client's bytes have waited in the kernel
 	received uint64        // the time in the last HELLO
+	withheld int           // the bytes that the connection is charged
 }
 
 func (*rig) ID() uint64               { return 1 }
@@ -38,6 +39,8 @@ func (*rig) Age() time.Duration       { return 0 }
 func (r *rig) Silence() time.Duration { return r.paused }
 func (*rig) Welcome([]byte)           {}
 func (r *rig) Send(b []byte)          { r.note("client", b) }
+
+func (r *rig) ChargeWithheld(before, now int) { r.withheld += now - before }
 
 func (r *rig) SetInPlay(isInPlay bool) {
 	r.log = append(r.log, fmt.Sprint("client:in_play=", isInPlay))

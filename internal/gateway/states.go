@@ -59,11 +59,12 @@ func (sock *socket) noteState(topic string) (isFirst bool) {
 
 // writeQueue holds the messages that wait for a state, in the order of their arrival.
 type writeQueue struct {
-	messages []envelope.Envelope
-	bytes    int
+	messages  []envelope.Envelope
+	bytes     int // of messages, and of the message whose turn it is
+	turnBytes int // of the latter
 }
 
-// maxBytesBehindState limits a writeQueue. It fills only for as long as a relay needs for its mailbox.
+// maxBytesBehindState limits a writeQueue. All of them together also count towards the memory budget of the send queues.
 const maxBytesBehindState = 2 * envelope.MaxSize
 
 func queuedSize(e *envelope.Envelope) int { return int(unsafe.Sizeof(*e)) + len(e.Payload) }
@@ -81,23 +82,40 @@ func (sock *socket) queueIfBehindState(e *envelope.Envelope) bool {
 	q := sock.behindState.Load()
 	switch {
 	case q == nil && isState:
-		sock.behindState.Store(&writeQueue{})
+		first := &writeQueue{turnBytes: queuedSize(e)}
+		sock.behindState.Store(first)
+		sock.resizeQueue(first, first.turnBytes)
 	case q == nil:
 	case q.bytes+queuedSize(e) > maxBytesBehindState:
 		sock.conn.Goaway(protocol.CodeUnavailable, "too much came after a topic's state: resume", 0)
 	default:
 		q.messages = append(q.messages, e.Clone())
-		q.bytes += queuedSize(e)
+		sock.resizeQueue(q, q.bytes+queuedSize(e))
 	}
 	return q != nil
 }
 
-// takeQueued returns the next message that has waited. If there is none it returns nil, and later messages do not wait.
+// resizeQueue records the size of the socket's queue. The caller holds the socket's mutex.
+func (sock *socket) resizeQueue(q *writeQueue, bytes int) {
+	sock.conn.ChargeWithheld(q.bytes, bytes)
+	q.bytes = bytes
+}
+
+// dropQueued frees the messages that wait for a state. The caller holds the socket's mutex.
+func (sock *socket) dropQueued() {
+	if q := sock.behindState.Load(); q != nil {
+		q.messages = nil
+		sock.resizeQueue(q, q.turnBytes)
+	}
+}
+
+// takeQueued ends the turn of a message, and returns the next one. If there is none it returns nil, and later messages do not wait.
 func (sock *socket) takeQueued() *envelope.Envelope {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
 	q := sock.behindState.Load()
+	sock.resizeQueue(q, q.bytes-q.turnBytes)
 	if len(q.messages) == 0 {
 		sock.behindState.Store(nil)
 		return nil
@@ -106,7 +124,7 @@ func (sock *socket) takeQueued() *envelope.Envelope {
 	e := q.messages[0]
 	q.messages[0] = envelope.Envelope{}
 	q.messages = q.messages[1:]
-	q.bytes -= queuedSize(&e)
+	q.turnBytes = queuedSize(&e)
 	return &e
 }
 

@@ -75,3 +75,26 @@ func TestState_BoundsWhatWaitsForIt(t *testing.T) {
 	}
 	r.want("the relay is stuck", "state:chat:a,first=true goaway:unavailable")
 }
+
+func TestState_ChargesWhatWaitsToConnection(t *testing.T) {
+	r := newSlowRelays(t)
+	want := func(when string, kib int) {
+		t.Helper()
+		if r.withheld>>10 != kib {
+			t.Errorf("%s: the connection is charged %d bytes, want %d KiB", when, r.withheld, kib)
+		}
+	}
+
+	r.write(envelope.FlagState, "chat:a", make([]byte, 10<<10))
+	r.write(envelope.FlagState, "chat:b", make([]byte, 20<<10))
+	r.write(envelope.FlagState, "chat:c", make([]byte, 40<<10))
+	want("three states wait", 70)
+	r.finish()
+	want("the first is written", 60)
+	r.g.Closed(r, false)
+	want("the socket has closed, and a relay has the second", 20)
+	r.finish()
+	if r.withheld != 0 {
+		t.Errorf("at the end the connection is charged %d bytes", r.withheld)
+	}
+}

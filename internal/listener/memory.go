@@ -34,11 +34,15 @@ func (c *Conn) hashAddr() uint64 {
 // setChargedBytes records the size of a blocked send queue. It returns the bytes of all queues, and of those of the client's address. c.mu
 // is held.
 func (c *Conn) setChargedBytes(bytes int) (total, ofAddr int64) {
-	memory := &c.srv.queueMemory
-	change := int64(bytes - c.sendQueue.chargedBytes)
+	change := bytes - c.sendQueue.chargedBytes
 	c.sendQueue.chargedBytes = bytes
+	return c.addToQueueMemory(change)
+}
+
+func (c *Conn) addToQueueMemory(change int) (total, ofAddr int64) {
+	memory := &c.srv.queueMemory
 	slot := c.hashAddr() % uint64(len(memory.byAddr))
-	return memory.total.Add(change), memory.byAddr[slot].Add(change)
+	return memory.total.Add(int64(change)), memory.byAddr[slot].Add(int64(change))
 }
 
 // chargeSendQueue is called after a write. It closes the connection if its send queue has exceeded the budget. c.mu is held.
@@ -49,6 +53,23 @@ func (c *Conn) chargeSendQueue() {
 
 	bytes := c.queuedBytes()
 	total, ofAddr := c.setChargedBytes(bytes)
+	c.abortIfOverQueueBudget(bytes, total, ofAddr)
+}
+
+// ChargeWithheld counts the bytes that the handler keeps back for this client like a send queue: if they grow beyond the budget, the
+// connection is closed. before is the now of the previous call. The last call must say 0, even after the connection has ended.
+func (c *Conn) ChargeWithheld(before, now int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	total, ofAddr := c.addToQueueMemory(now - before)
+	if now > before && !c.isClosing() {
+		c.abortIfOverQueueBudget(now, total, ofAddr)
+	}
+}
+
+// abortIfOverQueueBudget takes the bytes of one queue of this connection, of all queues, and of those of its address. c.mu is held.
+func (c *Conn) abortIfOverQueueBudget(bytes int, total, ofAddr int64) {
 	share := int64(c.srv.opt.Memory.Share(queueShare))
 	isOverBudget := total > 2*share || total > share && ofAddr > share/addrQueueShare
 	if isOverBudget && bytes > smallBufferBytes && c.srv.opt.Memory.IsCounting() {

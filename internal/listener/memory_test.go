@@ -74,3 +74,27 @@ func TestSendQueue_SharesMemoryBudget(t *testing.T) {
 	}
 	testkit.Await(t, "the memory of the closed queues is released", func() bool { return s.queueMemory.total.Load() == 0 })
 }
+
+func TestWithheldBytes_ShareBudgetOfSendQueues(t *testing.T) {
+	t.Parallel()
+	const allQueues, each = 256 << 10, 100 << 10
+	s := start(t, newEcho(), func(o *Options) { o.Memory = budget.New(queueShare * allQueues) })
+	for i := range 3 {
+		dial(t, s).hello(fmt.Sprint("resumer", i))
+	}
+
+	conns := s.listConns()
+	for i, c := range conns {
+		c.ChargeWithheld(0, each)
+		if got, want := c.HungUp(), (i+1)*each > allQueues; got != want {
+			t.Errorf("with %d KiB in all: closed = %t, want %t", (i+1)*each>>10, got, want)
+		}
+	}
+
+	for _, c := range conns {
+		c.ChargeWithheld(each, 0)
+	}
+	if left := s.queueMemory.total.Load(); left != 0 {
+		t.Errorf("%d bytes are still counted", left)
+	}
+}

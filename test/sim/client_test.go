@@ -118,6 +118,7 @@ func (k *conn) HungUp() bool                     { return k.closed.Load() }
 func (k *conn) Silence() time.Duration           { return 0 }
 func (k *conn) IsBlocked() bool                  { return k.isBlocked }
 func (k *conn) SetInPlay(bool)                   {}
+func (k *conn) ChargeWithheld(_, _ int)          {}
 func (k *conn) IsBehind(string) bool             { return k.isBlocked }
 func (k *conn) Interleave()                      {}
 func (k *conn) Close()                           { k.closed.Store(true) }
