@@ -1,6 +1,7 @@
 package game_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -17,6 +18,21 @@ func TestTopics_OneForGameWithoutRooms(t *testing.T) {
 	ann.OK("daily:", "claim", nil)
 	ann.Refused(protocol.CodeNotFound, "daily:1", "claim", nil)
 	ann.OK("slot:1", "claim", nil)
+}
+
+// A room that has refused a join stays in memory until its reply is acknowledged.
+func TestJoin_RefusedCountsTowardsLimit(t *testing.T) {
+	refuse := game.OnJoin(func(*coins, room, game.None) error { return game.Refuse(protocol.CodeNotFound, "no such match") })
+	w := gametest.New(t, game.Game{Name: "pub", Room: game.RoomOf(refuse)})
+	eve := w.Player("eve")
+	for i := range 128 {
+		eve.Refused(protocol.CodeNotFound, fmt.Sprint("pub:", i), "join", nil)
+	}
+	eve.Refused(protocol.CodeBusy, "pub:more", "join", nil)
+	eve.Refused(protocol.CodeNotFound, "pub:0", "join", nil)
+
+	w.Advance(10 * time.Second)
+	eve.Refused(protocol.CodeNotFound, "pub:more", "join", nil)
 }
 
 func TestLobbyRoom_Lifecycle(t *testing.T) {

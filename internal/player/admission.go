@@ -258,9 +258,6 @@ func (a *admission) checkJoinLimit() bool {
 	if occupied >= maxTopics {
 		return a.reject(part.Failed(protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another"))
 	}
-	if a.call.Ref == 0 { // a cast is not among the open calls, so nothing else would count its room toward the limit
-		p.rememberLeftTopic(now, topic)
-	}
 	return true
 }
 

@@ -44,8 +44,11 @@ func (p *Entity) forwardToRoom(w *shard.Worker, c *clientCall, topic, event stri
 	ref := c.Ref
 	s.history.add(ref, topic, event)
 	p.chargeSentBytes(topic, event, len(payload))
-	if event == leaveEvent {
+	switch {
+	case event == leaveEvent:
 		p.endRejoin(topic)
+	case event == joinEvent && !s.isMemberOf(topic): // a join that fails keeps its room in memory too
+		p.rememberLeftTopic(w.Now(), topic)
 	}
 	if ref == 0 {
 		e := p.newRoomEnvelope(w, c, envelope.Cast, topic, event, payload)

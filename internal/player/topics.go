@@ -19,7 +19,7 @@ import (
 // leftTopicTTL is how long an empty room stays in memory, see vacantRoomTTL in package room.
 const leftTopicTTL = 10 * time.Second
 
-// leftTopic is a topic that the player has left, and that still counts towards maxTopics.
+// leftTopic is a topic that the player has left or tried to join, and that still counts towards maxTopics.
 type leftTopic struct {
 	topic     string
 	expiresAt time.Time
@@ -72,6 +72,9 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 
 	p.session.topics = append(p.session.topics, topic)
 	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool { return l.topic == topic })
+	if len(p.recentlyLeft) == 0 {
+		p.recentlyLeft = nil
+	}
 	p.session.sample = audit.Sample{}
 	p.dirty |= dirtySession | dirtyState
 	p.local.Subscribers.Add(follower{p}, topic)
