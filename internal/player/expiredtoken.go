@@ -168,13 +168,20 @@ func (p *Entity) admitExpiredCall(w *shard.Worker, c *clientCall) bool {
 		plays.isFinal = true
 		p.dirty |= dirtySession
 	}
-	if plays.allows(string(c.Topic), p.deps.Clock.Of(w.Now())) {
+	if plays.allows(string(c.Topic), p.deps.Clock.Of(w.Now())) && !p.queuesForMatch(c) {
 		return true
 	}
 
 	p.flushToClient()
 	p.dismissSocket(w.Now(), &expiredGoaway)
 	return false
+}
+
+// queuesForMatch reports whether a call asks a matchmaker for a new game. An expired token could not join that, and might lose its stake.
+func (p *Entity) queuesForMatch(c *clientCall) bool {
+	name, id, _ := protocol.SplitTopic(c.Topic)
+	g := p.deps.Games[string(name)]
+	return string(c.Event) == queueEvent && len(id) == 0 && g != nil && g.RoomCapabilities("").OpensRooms
 }
 
 // hasRefusedExpiredCall reports whether the socket is closing after a call of its expired token. No later call may overtake the refused

@@ -71,6 +71,20 @@ func TestExpiredToken_CallsOnlyTopicsInPlay(t *testing.T) {
 	})
 }
 
+// The match would take a stake, and the token could not join its room.
+func TestExpiredToken_CannotQueue(t *testing.T) {
+	run(t, func(_ *testing.T, r *rig) {
+		lobbies := part.SingleKind(part.Capabilities{OpensRooms: true}, func() part.Room { return nil })
+		r.deps.Games["match"] = &part.Game{Name: "match", Player: r.deps.Games["solo"].Player, Room: lobbies}
+		r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "match:", "play", nil)
+		time.Sleep(tokenTTL)
+
+		r.wantExpiredCall(2, "match:", "get", true)
+		r.wantExpiredCall(3, "match:", "queue", false)
+	})
+}
+
 func TestExpiredToken_CannotCast(t *testing.T) {
 	runInPlay(t, func(_ *testing.T, r *rig, _ string) { r.wantExpiredCall(0, "probe:a", "add", false) })
 }

@@ -20,6 +20,7 @@ const (
 	stateEvent = "state"
 	joinEvent  = "join"
 	leaveEvent = "leave"
+	queueEvent = "queue" // of a matchmaker
 )
 
 // stateRefBase and castRefBase are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and
