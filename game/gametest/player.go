@@ -29,7 +29,7 @@ type Player struct {
 	calls        map[uint64]*Pending // by ref
 	offsets      map[string]uint64   // by topic: the offset of the last push
 	unreadPushes []Push
-	mirrors      map[string]*delta.Mirror // by topic
+	mirrors      map[string]*delta.Mirror // by topic; nil: the client keeps no views
 	lastPushes   map[string]game.Payload  // the last push, by topic and event
 	lastReplies  map[string]game.Payload  // the last ok reply, by topic and event
 	lastJoined   string                   // the topic joined last
@@ -317,7 +317,7 @@ func (p *Player) recordPush(topic string, offset uint64, event string, payload g
 	p.lastPushes[topic+" "+event] = payload
 	p.unreadPushes = append(p.unreadPushes, Push{Topic: topic, Offset: offset, Event: event, Value: Value{p.world.tb, payload}})
 
-	if event != delta.Event {
+	if event != delta.Event || p.mirrors == nil {
 		return
 	}
 	if p.mirrors[topic] == nil {

@@ -132,6 +132,7 @@ func newCrowd(t *testing.T, random *rand.Rand, habits []habit, addresses int) *c
 func (c *crowd) newClient(name string, i int, role string) *Player {
 	p := c.addPlayer(name)
 	p.role = role
+	p.mirrors = nil // they would count as the node's memory
 	p.SetNetwork(netip.AddrFrom4([4]byte{192, 0, 2, byte(i % c.addresses)}))
 	return p
 }
