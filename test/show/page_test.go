@@ -88,6 +88,16 @@ func TestPages_SayWhatIsTrueOfTheConnection(t *testing.T) {
 	ann.shows("nothing was lost")
 }
 
+// The library does not repeat a join that the servers have lost together with a push of the player's own.
+func TestPages_JoinAgainAfterPowerCut(t *testing.T) {
+	ann := visit(startBrowser(t), t, "ann", serveScriptedPages(t)+"#token", 390, 664)
+	ann.shows("You are in")
+	ann.text("window.first = room, room.lost({code: 'removed'}), ''")
+	ann.awaitTrue("room === first")
+	ann.text("room.lost({code: 'ended'}), ''")
+	ann.awaitTrue("room !== first")
+}
+
 func TestExamplePages_ShowWhyAJoinWasRejected(t *testing.T) {
 	const library = `
 		const game = { on: () => game, call: async () => ({ matches: {} }), join: () => Promise.reject(new Error("the room is full")) };

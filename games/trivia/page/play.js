@@ -23,12 +23,18 @@ let ownShown = Promise.resolve(); // the same for the pushes "me"
 const game = await login(store, "player");
 const topic = await ownBranch();
 const code = params.get("code") || "";
-game.join(topic, { state: joined, question: asked, me: holdOwnStatus, stage: (next) => hold(next, next.at) }, { code }).catch(async (error) => {
-  if (game.state === "lost") return;
-  const entry = error.code === "forbidden" && (await askForEntry());
-  if (entry) drawGate(entry);
-  else stop(t("refused", { reason: error.message }));
-});
+enter();
+
+function enter() {
+  const lost = (error) => error.code === "ended" && enter(); // the servers gave no reason, so a power cut may have undone the join
+  const handlers = { state: joined, question: asked, me: holdOwnStatus, stage: (next) => hold(next, next.at), lost };
+  game.join(topic, handlers, { code }).catch(async (error) => {
+    if (game.state === "lost") return;
+    const entry = error.code === "forbidden" && (await askForEntry());
+    if (entry) drawGate(entry);
+    else stop(t("refused", { reason: error.message }));
+  });
+}
 
 // Without the code, even the stage is forbidden.
 const askForEntry = () => game.call(topic, "stage").then(({ entry }) => entry, (error) => error.code === "forbidden" && "code");
