@@ -89,27 +89,27 @@ type socket struct {
 
 	isBacklogWatched atomic.Bool   // the player's entity is notified until the client has caught up
 	countedTopics    atomic.Uint64 // see CountTopic
-	// behindState is nil unless a state is with a relay. It changes under mu, which also guards the queue.
+	// behindState is nil unless it is the turn of a state. It changes under mu, which also guards the queue.
 	behindState atomic.Pointer[writeQueue]
 
-	mu              sync.Mutex // guards the fields below
-	key             string     // of the player; see redirect
-	partition       uint16
-	isBusy          bool // it is in Gateway.busy
-	hasEnded        bool
-	hasBacklog      bool          // hello or a call has to be sent, and new calls wait behind it
-	wasSentAway     bool          // GoawayAll has disconnected it
-	isInPlay        bool          // the client must detect within seconds that this node has stopped responding
-	hello           *pendingHello // nil once HELLO has been answered
-	urgentReads     limit.Bucket
-	calls           openCalls
-	doubts          doubtfulCalls
-	route           route  // by which hello and calls were sent
-	refusals        []byte // to send before the next calls, see refuseCalls
-	own             playerPushStream
-	sample          audit.Sample
-	topicsWithState []string // the topics whose state the client has received
-	missedTopics    []string // the topics for which WELCOME has announced a state
+	mu             sync.Mutex // guards the fields below
+	key            string     // of the player; see redirect
+	partition      uint16
+	isBusy         bool // it is in Gateway.busy
+	hasEnded       bool
+	hasBacklog     bool          // hello or a call has to be sent, and new calls wait behind it
+	wasSentAway    bool          // GoawayAll has disconnected it
+	isInPlay       bool          // the client must detect within seconds that this node has stopped responding
+	knowsAnnounced bool          // WELCOME has said for which topics a state will come
+	hello          *pendingHello // nil once HELLO has been answered
+	urgentReads    limit.Bucket
+	calls          openCalls
+	doubts         doubtfulCalls
+	route          route  // by which hello and calls were sent
+	refusals       []byte // to send before the next calls, see refuseCalls
+	own            playerPushStream
+	sample         audit.Sample
+	states         []topicState
 }
 
 // pendingHello is a HELLO without a reply.
@@ -259,7 +259,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 	case sock.queueIfBehindState(e):
 	case e.Flags.Has(envelope.FlagState):
-		g.passStateToRelay(sock, new(e.Clone()))
+		g.writeInTurn(sock, e)
 	default:
 		g.write(sock, e)
 	}
@@ -268,6 +268,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 // write handles a message that is no state, and whose turn has come.
 func (g *Gateway) write(sock *socket, e *envelope.Envelope) {
 	if e.Kind == envelope.Out && e.Topic != "" { // the relay has held back the room's pushes until this reply
+		sock.noteStreamBegins(e.Topic)
 		defer g.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
 	}
 

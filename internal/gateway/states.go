@@ -14,54 +14,126 @@ import (
 // WELCOME announces the push "state" for each topic that the client has missed. The player's request for it is not replicated, and the
 // request, its reply or the push may be lost in a move. Only the gateway knows what has arrived, so it asks again.
 
+// topicState is what a socket knows about the push "state" of one topic.
+type topicState struct {
+	topic          string
+	isAnnounced    bool // by WELCOME
+	hasCome        bool // or the relay has asked for it. Each repeated HELLO makes the player's owner send it again
+	hasStreamBegun bool // the relay has been told to write the room's pushes, and may have done so
+}
+
+// findTopicState returns nil if the socket has none for the topic. The caller holds the socket's mutex.
+func (sock *socket) findTopicState(topic string) *topicState {
+	if i := slices.IndexFunc(sock.states, func(s topicState) bool { return s.topic == topic }); i >= 0 {
+		return &sock.states[i]
+	}
+	return nil
+}
+
+func (sock *socket) ensureTopicState(topic string) *topicState {
+	if sock.findTopicState(topic) == nil {
+		sock.states = append(sock.states, topicState{topic: strings.Clone(topic)})
+	}
+	return sock.findTopicState(topic)
+}
+
 func (sock *socket) expectStates(topics []wire.Missed) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
+
 	for _, m := range topics {
 		if m.Missed && m.Topic != "" {
-			sock.missedTopics = append(sock.missedTopics, strings.Clone(m.Topic))
+			sock.ensureTopicState(m.Topic).isAnnounced = true
 		}
+	}
+
+	sock.knowsAnnounced = true
+	sock.states = slices.DeleteFunc(sock.states, func(s topicState) bool { return !s.isAnnounced && !s.hasCome })
+	if len(sock.states) == 0 {
+		sock.states = nil
 	}
 }
 
 // requestDueStates is called when messages of the player's owner may have been lost. The caller holds the socket's mutex.
 func (g *Gateway) requestDueStates(sock *socket) {
-	for _, topic := range sock.missedTopics {
-		if !slices.Contains(sock.topicsWithState, topic) {
-			ask := envelope.Pack(sock.key, &membership.AskMember{Topic: topic, HeldConn: sock.id})
+	for _, s := range sock.states {
+		if s.isAnnounced && !s.hasCome {
+			ask := envelope.Pack(sock.key, &membership.AskMember{Topic: s.topic, HeldConn: sock.id})
 			_ = g.router.RouteToPartition(ask, sock.partition) // otherwise the relay's hold times out, and the client resumes
 		}
 	}
 }
 
-// ExpectRepair tells the gateway that the relay is about to ask for a topic's state on its own.
-func (g *Gateway) ExpectRepair(conn uint64, topic string) {
-	if sock := g.findSocket(conn); sock != nil {
-		sock.noteState(topic)
+// WatchRelay must see a room's Attach or Repair before the relay gets it.
+func (g *Gateway) WatchRelay(e *envelope.Envelope) {
+	sock := g.findSocket(e.Conn)
+	switch {
+	case sock == nil:
+	case e.Kind == envelope.Repair: // the relay will ask for the state on its own
+		sock.noteState(e.Topic)
+	case !e.Flags.Has(envelope.FlagMissed):
+		sock.noteStreamBegins(e.Topic)
 	}
 }
 
-// noteState reports whether this is the socket's first state of a topic. Each repeated HELLO makes the player's owner send it again.
+// noteState reports whether this is the socket's first state of a topic.
 func (sock *socket) noteState(topic string) (isFirst bool) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
-	if slices.Contains(sock.topicsWithState, topic) {
+	s := sock.ensureTopicState(topic)
+	isFirst = !s.hasCome
+	s.hasCome = true
+	return isFirst
+}
+
+// noteStreamBegins records nothing for a topic that WELCOME has not announced, so an ordinary membership takes no memory here.
+func (sock *socket) noteStreamBegins(topic string) {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	if !sock.knowsAnnounced || sock.findTopicState(topic) != nil {
+		sock.ensureTopicState(topic).hasStreamBegun = true
+	}
+}
+
+// A state has a place in two orders. It must neither overtake the room's pushes nor undo them, so if those may have begun, the topic's
+// relay writes it. What the player's entity has sent after it waits until then, so that the state undoes no reply and no push of the
+// player's own stream. If they have not begun, as in an ordinary resume, nothing waits. Otherwise a busy chat would hold back the state of
+// a show.
+
+// writeInTurn writes e, and then the messages that wait behind it. It stops at a state that needs its relay, and goes on after that.
+func (g *Gateway) writeInTurn(sock *socket, e *envelope.Envelope) {
+	for ; e != nil; e = sock.takeQueued() {
+		switch {
+		case !e.Flags.Has(envelope.FlagState):
+			g.write(sock, e)
+		case !g.beginStreamWith(sock, e):
+			g.Relays.InsertState(e, sock.noteState(e.Topic), func() { g.writeInTurn(sock, sock.takeQueued()) })
+			return
+		}
+	}
+}
+
+// beginStreamWith writes an announced state and returns true, unless the topic's stream may have begun.
+func (g *Gateway) beginStreamWith(sock *socket, state *envelope.Envelope) bool {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+
+	s := sock.findTopicState(state.Topic)
+	if s == nil || s.hasCome || s.hasStreamBegun {
 		return false
 	}
 
-	sock.topicsWithState = append(sock.topicsWithState, strings.Clone(topic))
+	s.hasCome = true
+	sock.conn.Send(state.Payload)
+	g.Relays.ReleaseStream(sock.id, state.Topic, state.Offset) // under the mutex, so that an Attach which is not noted yet comes after it
 	return true
 }
 
-// A state has a place in two orders. The topic's relay writes it, so that it neither overtakes the room's pushes nor undoes them. What the
-// player's entity has sent after it waits until then, so that the state undoes no reply and no push of the player's own stream.
-
 // writeQueue holds the messages that wait for a state, in the order of their arrival.
 type writeQueue struct {
-	messages  []envelope.Envelope
-	bytes     int // of messages, and of the message whose turn it is
-	turnBytes int // of the latter
+	messages []envelope.Envelope
+	bytes    int
 }
 
 // maxBytesBehindState limits a writeQueue. All of them together also count towards the memory budget of the send queues.
@@ -82,9 +154,7 @@ func (sock *socket) queueIfBehindState(e *envelope.Envelope) bool {
 	q := sock.behindState.Load()
 	switch {
 	case q == nil && isState:
-		first := &writeQueue{turnBytes: queuedSize(e)}
-		sock.behindState.Store(first)
-		sock.resizeQueue(first, first.turnBytes)
+		sock.behindState.Store(&writeQueue{})
 	case q == nil:
 	case q.bytes+queuedSize(e) > maxBytesBehindState:
 		sock.conn.Goaway(protocol.CodeUnavailable, "too much came after a topic's state: resume", 0)
@@ -105,17 +175,16 @@ func (sock *socket) resizeQueue(q *writeQueue, bytes int) {
 func (sock *socket) dropQueued() {
 	if q := sock.behindState.Load(); q != nil {
 		q.messages = nil
-		sock.resizeQueue(q, q.turnBytes)
+		sock.resizeQueue(q, 0)
 	}
 }
 
-// takeQueued ends the turn of a message, and returns the next one. If there is none it returns nil, and later messages do not wait.
+// takeQueued returns the next message that has waited. If there is none it returns nil, and later messages do not wait.
 func (sock *socket) takeQueued() *envelope.Envelope {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
 	q := sock.behindState.Load()
-	sock.resizeQueue(q, q.bytes-q.turnBytes)
 	if len(q.messages) == 0 {
 		sock.behindState.Store(nil)
 		return nil
@@ -124,18 +193,6 @@ func (sock *socket) takeQueued() *envelope.Envelope {
 	e := q.messages[0]
 	q.messages[0] = envelope.Envelope{}
 	q.messages = q.messages[1:]
-	q.turnBytes = queuedSize(&e)
+	sock.resizeQueue(q, q.bytes-queuedSize(&e))
 	return &e
-}
-
-func (g *Gateway) passStateToRelay(sock *socket, state *envelope.Envelope) {
-	g.Relays.InsertState(state, sock.noteState(state.Topic), func() {
-		for e := sock.takeQueued(); e != nil; e = sock.takeQueued() {
-			if e.Flags.Has(envelope.FlagState) {
-				g.passStateToRelay(sock, e)
-				return
-			}
-			g.write(sock, e)
-		}
-	})
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"gamed/internal/cluster/clock"
@@ -37,15 +38,31 @@ func (r *slowRelays) write(flags envelope.Flags, topic string, frames []byte) {
 	clear(frames) // the caller reuses its buffer
 }
 
+func (r *slowRelays) attach(topic string, flags envelope.Flags) {
+	r.g.WatchRelay(&envelope.Envelope{Kind: envelope.Attach, Flags: flags, Topic: topic, Conn: 1})
+}
+
 func newSlowRelays(t *testing.T) *slowRelays {
 	t.Helper()
+	return newSlowRelaysWith(t, func(*slowRelays) {})
+}
+
+// newSlowRelaysWith announces a state for each of the missed topics.
+func newSlowRelaysWith(t *testing.T, beforeWelcome func(*slowRelays), missed ...string) *slowRelays {
+	t.Helper()
+	var welcome wire.Welcome
+	for _, topic := range missed {
+		welcome.Missed = append(welcome.Missed, wire.Missed{Topic: topic, Missed: true})
+	}
+
 	r := &slowRelays{rig: &rig{t: t, link: 1}}
 	router := shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r.rig, rigMesh{r.rig})
 	r.g = New(router, clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g.Relays = r
 	r.owner(ownerA)
 	r.g.Hello(r, wire.Hello{})
-	r.write(envelope.FlagWelcome, "", nil)
+	beforeWelcome(r)
+	r.write(envelope.FlagWelcome, "", wire.AppendWelcome(nil, welcome))
 	r.g.Frames(r, calls(1, 2, 3))
 	r.log = nil
 	return r
@@ -85,16 +102,43 @@ func TestState_ChargesWhatWaitsToConnection(t *testing.T) {
 		}
 	}
 
-	r.write(envelope.FlagState, "chat:a", make([]byte, 10<<10))
+	r.write(envelope.FlagState, "chat:a", nil)
 	r.write(envelope.FlagState, "chat:b", make([]byte, 20<<10))
 	r.write(envelope.FlagState, "chat:c", make([]byte, 40<<10))
-	want("three states wait", 70)
+	want("two states wait for the first", 60)
 	r.finish()
-	want("the first is written", 60)
+	want("a relay has the second", 40)
 	r.g.Closed(r, false)
-	want("the socket has closed, and a relay has the second", 20)
 	r.finish()
-	if r.withheld != 0 {
-		t.Errorf("at the end the connection is charged %d bytes", r.withheld)
+	if r.withheld != 0 || slices.Contains(r.log, "state:chat:c,first=true") {
+		t.Errorf("after the socket has closed it is charged %d bytes, and has sent %v", r.withheld, r.log)
+	}
+}
+
+// A relay may be seconds behind with a chat. That must not hold back a show, or a reply.
+func TestState_OfResumeWaitsForNoRelay(t *testing.T) {
+	r := newSlowRelaysWith(t, func(r *slowRelays) { r.attach("chat:a", envelope.FlagHold|envelope.FlagMissed) }, "chat:a", "trivia:b")
+	r.write(envelope.FlagState, "chat:a", replies(1))
+	r.write(envelope.FlagState, "trivia:b", replies(2))
+	r.write(0, "", replies(3))
+	r.want("no relay has run", "client:1=ok release:chat:a client:2=ok release:trivia:b client:3=ok")
+
+	r.write(envelope.FlagState, "chat:a", nil)
+	r.want("a duplicate", "state:chat:a,first=false")
+}
+
+func TestState_GoesToRelayOnceStreamHasBegun(t *testing.T) {
+	replay := func(r *slowRelays) { r.attach("chat:a", 0) }
+	nothing := func(*slowRelays) {}
+	for name, c := range map[string]struct{ beforeWelcome, after func(*slowRelays) }{
+		"an Attach before WELCOME": {replay, nothing},
+		"an Attach after WELCOME":  {nothing, replay},
+		"the reply to a join":      {nothing, func(r *slowRelays) { r.write(0, "chat:a", nil) }},
+	} {
+		r := newSlowRelaysWith(t, c.beforeWelcome, "chat:a")
+		c.after(r)
+		r.log = nil
+		r.write(envelope.FlagState, "chat:a", nil)
+		r.want(name, "state:chat:a,first=true")
 	}
 }

@@ -105,6 +105,33 @@ func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, off
 	}
 }
 
+// InsertState writes the push "state" at its place in a connection's stream, and then calls done on the relay's goroutine. isFirst says
+// that the client waits for it; otherwise it is written only if the stream is held back for it. It copies state.
+func (rs *Relays) InsertState(state *envelope.Envelope, isFirst bool, done func()) {
+	it := relayItem{env: state.Clone(), isFirstState: isFirst, afterState: done}
+	_ = rs.mailboxOf(state.Topic).PutAlways(it) // if the mailbox is closed, the connections are closed too
+}
+
+func (r *relayWorker) insertState(state *envelope.Envelope, isFirst bool) {
+	sub := r.subscriberOf(state.Conn, state.Topic)
+	sink := r.relays.lookup(state.Conn)
+	isHeld := sub != nil && sub.held != nil
+	switch {
+	case sink == nil || !isHeld && !isFirst:
+	case isHeld && sub.held.isRepair:
+		r.finishRepair(sub, state)
+	case isHeld || sub == nil: // the stream begins with this state
+		sink.Push(state.Payload, nil)
+		r.releaseHoldOrRememberOffset(state.Conn, state.Topic, state.Offset)
+	default:
+		// The client may have later pushes, so it goes back to the state, and resumes from there. That happens when a move of the room loses
+		// the Attach with FlagHold. A client can provoke it too, with a join during its resume, so no play clock waits for it.
+		r.flushBatch()
+		sink.Push(state.Payload, nil)
+		sink.Goaway(protocol.CodeUnavailable, "the state of "+state.Topic+" is out of order: resume", 0)
+	}
+}
+
 // subscriberOf returns nil if the connection does not get the topic.
 func (r *relayWorker) subscriberOf(conn uint64, topic string) *subscriber {
 	i := slices.IndexFunc(r.conns[conn], func(s subscription) bool { return s.topic == topic })

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -39,34 +38,6 @@ func TestState_FollowsQueuedPushes(t *testing.T) {
 		batch.state(5, true)
 		close(ann.pause)
 		ann.want(2, 3, 4, 5, 6)
-	})
-}
-
-// Ann resumes while the relay has a backlog. Her replies and her other rooms wait for this state.
-func TestState_DoesNotWaitForBacklog(t *testing.T) {
-	relayed(t, func(t *testing.T, batch *gate) {
-		bob := batch.attach("bob", 2, 1)
-		bob.pause = make(chan struct{})
-		batch.push(2)
-		synctest.Wait()
-		for offset := range uint64(3) { // each takes a write of its own
-			batch.push(3 + offset)
-			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Position, Topic: topic, Offset: 3 + offset})
-		}
-
-		ann := &socket{t: t}
-		batch.hold(ann, 5, nil)
-		batch.push(6)
-		batch.state(6, true)
-		batch.push(7)
-		bob.pause <- struct{}{}
-		got, _ := ann.take()
-		close(bob.pause)
-		if !slices.Equal(got, []uint64{6}) {
-			t.Fatalf("after one write of the backlog Ann has %v, want her state at 6", got)
-		}
-		ann.want(7)
-		bob.want(2, 3, 4, 5, 6, 7)
 	})
 }
 

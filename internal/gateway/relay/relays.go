@@ -60,7 +60,6 @@ type Relays struct {
 	cores     int // how many goroutines may write the pushes of one topic
 	pushes    atomic.Uint64
 	mailboxes []*actor.Mailbox[relayItem]
-	lanes     []*expressLane // one for each mailbox
 	wg        sched.WaitGroup
 
 	mu   sync.Mutex      // guards gaps
@@ -73,7 +72,8 @@ type relayItem struct {
 	wasSentAway  bool               // with closedConn, see stoppage.EndedSocket
 	probe        *pendingClockProbe // not nil: a probe to reply to
 	releasedConn uint64             // not 0: the connection for which the stream of env.Topic continues after env.Offset
-	state        *pendingState      // not nil: a state of env.Topic
+	afterState   func()             // not nil: env is a state, see InsertState
+	isFirstState bool
 	task         func(*relayWorker) // not nil: a function to run
 }
 
@@ -90,7 +90,6 @@ func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) 
 			detachedOffsets: map[uint64]map[string]uint64{},
 			behind:          map[*topicRelay]bool{}, absent: map[absentMember]bool{},
 			endedByTopic: map[string]*endedSockets{}, holds: map[*subscriber]bool{}, earlyReleases: map[uint64]map[string]uint64{}}
-		rs.lanes = append(rs.lanes, &r.lane)
 		rs.wg.Go(func() { r.run(box) })
 	}
 	return rs
@@ -134,11 +133,7 @@ func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
 }
 
 func (rs *Relays) mailboxOf(topic string) *actor.Mailbox[relayItem] {
-	return rs.mailboxes[rs.indexOf(topic)]
-}
-
-func (rs *Relays) indexOf(topic string) uint64 {
-	return xxhash.Sum64String(topic) % uint64(len(rs.mailboxes))
+	return rs.mailboxes[xxhash.Sum64String(topic)%uint64(len(rs.mailboxes))]
 }
 
 // enqueueGapNotice tells the relay that a push was lost because the relay's mailbox was full. The relay then asks the room to resend the

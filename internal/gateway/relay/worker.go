@@ -31,7 +31,6 @@ type relayWorker struct {
 	endedByTopic    map[string]*endedSockets // of the topics whose rooms probe this node
 	endedSweptAt    time.Time
 	batch           pushBatch
-	lane            expressLane
 
 	namedMark     [1]envelope.Mark // for pushToNamedMembers, so that it allocates nothing
 	attachRequest resend.Timer     // for all absent members
@@ -87,7 +86,6 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 		}
 		batch = r.awaitEndOfBurst(box, batch)
 		for i := range batch {
-			r.insertExpressStates()
 			r.handleItem(&batch[i])
 			sched.Work()
 		}
@@ -141,9 +139,6 @@ func (r *relayWorker) hasLargeBroadcast(items []relayItem) bool {
 }
 
 func (r *relayWorker) handleItem(it *relayItem) {
-	if it.state != nil && it.state.isDone() { // it has taken the express lane
-		return
-	}
 	if !r.keepsBatchOpen(it) {
 		r.flushBatch()
 	}
@@ -162,8 +157,9 @@ func (r *relayWorker) handleItem(it *relayItem) {
 		r.answerClockProbe(it.probe)
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
-	case it.state != nil:
-		r.finishState(it.state)
+	case it.afterState != nil:
+		r.insertState(&it.env, it.isFirstState)
+		it.afterState()
 	case it.task != nil:
 		it.task(r)
 	case r.checkAndUpdateTerm(&it.env):
@@ -202,7 +198,7 @@ func (r *relayWorker) handleItem(it *relayItem) {
 // keepsBatchOpen reports whether an item can be handled before the collected pushes are written. When a crowd enters a room, joins and
 // pushes alternate, and a write for each push would cost the square of the crowd.
 func (r *relayWorker) keepsBatchOpen(it *relayItem) bool {
-	isJoin := it.env.Kind == envelope.Attach || it.env.Kind == envelope.RollCall || it.releasedConn != 0 || it.state != nil
+	isJoin := it.env.Kind == envelope.Attach || it.env.Kind == envelope.RollCall || it.releasedConn != 0 || it.afterState != nil
 	return r.batch.relay != nil && r.batch.relay.topic == it.env.Topic && (isJoin || it.env.Kind == envelope.Push)
 }
 
