@@ -126,9 +126,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Out, envelope.AskSeen, envelope.AskOpen:
 		l.Gateway.Write(e)
-	case envelope.Push, envelope.Position, envelope.Skip, envelope.Detach, envelope.RollCall, envelope.AskReceipt:
-		l.Relays.Handle(e)
-	case envelope.Attach, envelope.Repair:
+	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall, envelope.AskReceipt,
+		envelope.Repair:
 		l.Gateway.WatchRelay(e)
 		l.Relays.Handle(e)
 	case envelope.NodeReply:

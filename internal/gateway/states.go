@@ -5,7 +5,9 @@ import (
 	"strings"
 	"unsafe"
 
+	"gamed/internal/base/sched"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/wire"
 	"gamed/protocol"
@@ -64,15 +66,29 @@ func (g *Gateway) requestDueStates(sock *socket) {
 	}
 }
 
-// WatchRelay must see a room's Attach or Repair before the relay gets it.
+// WatchRelay must see each message for a relay before the relay gets it.
 func (g *Gateway) WatchRelay(e *envelope.Envelope) {
-	sock := g.findSocket(e.Conn)
-	switch {
-	case sock == nil:
-	case e.Kind == envelope.Repair: // the relay will ask for the state on its own
-		sock.noteState(e.Topic)
-	case !e.Flags.Has(envelope.FlagMissed):
-		sock.noteStreamBegins(e.Topic)
+	switch e.Kind {
+	case envelope.Repair: // the relay will ask for the state on its own
+		if sock := g.findSocket(e.Conn); sock != nil {
+			sock.noteState(e.Topic)
+		}
+	case envelope.Attach:
+		g.watchAttach(e.Conn, e.Topic, e.Flags)
+	case envelope.RollCall:
+		var page stream.RollCall
+		if envelope.Unmarshal(e.Payload, &page) == nil && page.AreNew {
+			for _, conn := range sched.Range(page.Conns) {
+				g.watchAttach(conn, e.Topic, envelope.FlagHold)
+			}
+		}
+	}
+}
+
+// watchAttach notes a stream that does not wait for a state. One that waits for the reply to a join begins when that is overdue.
+func (g *Gateway) watchAttach(conn uint64, topic string, flags envelope.Flags) {
+	if sock := g.findSocket(conn); sock != nil && !flags.Has(envelope.FlagMissed) {
+		sock.noteStreamBegins(topic)
 	}
 }
 

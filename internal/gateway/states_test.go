@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/internal/cluster/clock"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/wire"
@@ -130,9 +131,13 @@ func TestState_OfResumeWaitsForNoRelay(t *testing.T) {
 func TestState_GoesToRelayOnceStreamHasBegun(t *testing.T) {
 	replay := func(r *slowRelays) { r.attach("chat:a", 0) }
 	nothing := func(*slowRelays) {}
+	joinInBatch := func(r *slowRelays) {
+		r.g.WatchRelay(stream.Source{Topic: "chat:a"}.AttachAll(shard.NodeID{}, map[string]uint64{"ann": 1}, 5))
+	}
 	for name, c := range map[string]struct{ beforeWelcome, after func(*slowRelays) }{
 		"an Attach before WELCOME": {replay, nothing},
 		"an Attach after WELCOME":  {nothing, replay},
+		"an Attach of several":     {nothing, joinInBatch},
 		"the reply to a join":      {nothing, func(r *slowRelays) { r.write(0, "chat:a", nil) }},
 	} {
 		r := newSlowRelaysWith(t, c.beforeWelcome, "chat:a")
