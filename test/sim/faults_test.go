@@ -134,9 +134,13 @@ func (f fault) applyToProcesses() (hasHappened bool) {
 	return !f.node(1).dead
 }
 
-// grow adds a node. Its --expect must stay above half of all nodes, or blank ones could found a second cluster.
+// grow adds a node. Each blank process must expect all nodes, or two of them could found a second cluster before they have a link to the
+// first (limit 1 of promises.md). So none with an earlier --expect may be running.
 func (w *world) grow() bool {
 	if newest := w.slots[len(w.slots)-1]; len(w.slots) >= maxNodes || w.operator != nil && !newest.isOpen() {
+		return false
+	}
+	if slices.ContainsFunc(w.slots, func(n *node) bool { return !n.dead && n.machine.Table().Cluster == 0 }) {
 		return false
 	}
 	w.cfg.Expect = len(w.slots) + 1
