@@ -54,7 +54,7 @@ in a temporary file until it is verified: in the data directory, or else in TMPD
 			return err
 		}
 
-		fmt.Fprintln(e.Stderr, "the backup is in the store, from which the nodes will start")
+		fmt.Fprintln(e.Stderr, "restored into the store, from which the nodes will start")
 		return printBackup(e.Stdout, summary)
 	})
 	return cmd
