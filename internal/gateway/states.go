@@ -82,6 +82,7 @@ func (g *Gateway) WatchRelay(e *envelope.Envelope) {
 				g.watchAttach(conn, e.Topic, envelope.FlagHold)
 			}
 		}
+	default: // the other kinds begin no stream
 	}
 }
 
