@@ -231,8 +231,8 @@ func (a *admission) checkJoinLimit() bool {
 	p := a.player
 	now := a.worker.Now()
 	topic := string(a.call.Topic)
-	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool {
-		return !l.expiresAt.After(now) || p.session.isMemberOf(l.topic)
+	p.recentTopics = slices.DeleteFunc(p.recentTopics, func(r recentTopic) bool {
+		return !r.expiresAt.After(now) || p.session.isMemberOf(r.topic)
 	})
 	joining, leaving := p.session.pendingJoinsAndLeaves()
 	if p.session.isMemberOf(topic) || slices.Contains(joining, topic) {
@@ -240,18 +240,18 @@ func (a *admission) checkJoinLimit() bool {
 	}
 
 	occupied := len(p.session.topics) + len(joining)
-	wait := leftTopicTTL
+	wait := recentTopicTTL
 	if occupied-len(leaving) >= maxTopics {
 		return a.reject(tooManyTopics)
 	}
 
-	for _, l := range p.recentlyLeft {
-		if l.topic == topic {
+	for _, r := range p.recentTopics {
+		if r.topic == topic {
 			return true
 		}
-		if !slices.Contains(joining, l.topic) {
+		if !slices.Contains(joining, r.topic) {
 			occupied++
-			wait = min(wait, l.expiresAt.Sub(now))
+			wait = min(wait, r.expiresAt.Sub(now))
 		}
 	}
 

@@ -48,7 +48,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, c *clientCall, topic, event stri
 	case event == leaveEvent:
 		p.endRejoin(topic)
 	case event == joinEvent && !s.isMemberOf(topic): // a join that fails keeps its room in memory too
-		p.rememberLeftTopic(w.Now(), topic)
+		p.addRecentTopic(w.Now(), topic)
 	}
 	if ref == 0 {
 		e := p.newRoomEnvelope(w, c, envelope.Cast, topic, event, payload)

@@ -64,7 +64,7 @@ func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 // rememberAddress saves the client's IP address before the session ends. Without a store, the player's state stays in memory, and must
 // still be charged to that address. So must the rooms that the player has just left.
 func (p *Entity) rememberAddress() {
-	if p.deps.Memory.IsCounting() && (p.hasCommittedGameState() || len(p.recentlyLeft) > fewTopics) {
+	if p.deps.Memory.IsCounting() && (p.hasCommittedGameState() || len(p.recentTopics) > fewTopics) {
 		p.ensureFootprint().lastAddress = p.session.identity.Network
 	}
 }
@@ -98,7 +98,7 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 // not be stored, so its contributions would be lost. A player who has just left many rooms stays too, because they are charged to it.
 func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
 	keepsItsContributions := p.contributions.Len() == 0 || p.hasCommittedGameState()
-	return len(p.pendingHellos) == 0 && keepsItsContributions && !p.hasJustLeft(w.Now(), fewTopics+1) && p.CanEvict(w)
+	return len(p.pendingHellos) == 0 && keepsItsContributions && !p.hasRecentTopics(w.Now(), fewTopics+1) && p.CanEvict(w)
 }
 
 // isRefusedByBudget reports whether the memory budget denies the client more memory.

@@ -121,7 +121,7 @@ type Entity struct {
 	deps          *Deps
 	local         *Local
 	session       *session        // nil: the player has no session
-	recentlyLeft  []leftTopic     // oldest first. It outlives the session, because a new session leaves all topics at once
+	recentTopics  []recentTopic   // oldest first. It outlives the session, because a new session leaves all topics at once
 	lastEndings   *sessionEndings // of the last session; nil: it had none
 	parts         []*entity.Part
 	ownStream     stream.Stream
@@ -201,7 +201,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 
 	// Evict an entity that exists only because of this message: clients choose the names that games ask about, and a login may have been
 	// rejected.
-	if (isFromEntity || isFromNode) && p.isPristine() && !p.hasJustLeft(w.Now(), 1) {
+	if (isFromEntity || isFromNode) && p.isPristine() && !p.hasRecentTopics(w.Now(), 1) {
 		w.Evict()
 	}
 }

@@ -417,7 +417,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 
 	for _, topic := range topics {
 		p.local.Subscribers.Remove(follower{p}, topic)
-		p.rememberLeftTopic(w.Now(), topic)
+		p.addRecentTopic(w.Now(), topic)
 	}
 	for _, topic := range topics {
 		p.notifyPartOfLeave(w, topic)

@@ -52,8 +52,8 @@ func (p *Entity) heldBytes(now time.Time) int {
 	for _, q := range p.Requests() {
 		bytes += requestBytes + len(q.Payload)
 	}
-	for _, left := range p.recentlyLeft { // an empty room stays in memory for a while
-		if left.expiresAt.After(now) {
+	for _, recent := range p.recentTopics { // an empty room stays in memory for a while
+		if recent.expiresAt.After(now) {
 			bytes += membershipBytes
 		}
 	}

@@ -16,11 +16,11 @@ import (
 	"gamed/protocol"
 )
 
-// leftTopicTTL is how long an empty room stays in memory, see vacantRoomTTL in package room.
-const leftTopicTTL = 10 * time.Second
+// recentTopicTTL is how long an empty room stays in memory, see vacantRoomTTL in package room.
+const recentTopicTTL = 10 * time.Second
 
-// leftTopic is a topic that the player has left or tried to join, and that still counts towards maxTopics.
-type leftTopic struct {
+// recentTopic is a topic that the player has left or tried to join, and that still counts towards maxTopics.
+type recentTopic struct {
 	topic     string
 	expiresAt time.Time
 }
@@ -47,14 +47,14 @@ func (s *session) pendingJoinsAndLeaves() (joining, leaving []string) {
 	return joining, leaving
 }
 
-func (p *Entity) rememberLeftTopic(now time.Time, topic string) {
-	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool { return !l.expiresAt.After(now) || l.topic == topic })
-	p.recentlyLeft = append(p.recentlyLeft, leftTopic{strings.Clone(topic), now.Add(leftTopicTTL)})
+func (p *Entity) addRecentTopic(now time.Time, topic string) {
+	p.recentTopics = slices.DeleteFunc(p.recentTopics, func(r recentTopic) bool { return !r.expiresAt.After(now) || r.topic == topic })
+	p.recentTopics = append(p.recentTopics, recentTopic{strings.Clone(topic), now.Add(recentTopicTTL)})
 }
 
-// hasJustLeft reports whether the player has left at least n rooms that may still be in memory.
-func (p *Entity) hasJustLeft(now time.Time, n int) bool {
-	return len(p.recentlyLeft) >= n && p.recentlyLeft[len(p.recentlyLeft)-n].expiresAt.After(now)
+// hasRecentTopics reports whether the player has left or tried to join at least n rooms that may still be in memory.
+func (p *Entity) hasRecentTopics(now time.Time, n int) bool {
+	return len(p.recentTopics) >= n && p.recentTopics[len(p.recentTopics)-n].expiresAt.After(now)
 }
 
 // addMembership records that the room of topic has admitted the player as a member.
@@ -65,15 +65,15 @@ func (p *Entity) addMembership(w *shard.Worker, topic string) {
 
 	p.endRejoin(topic)
 	if len(p.session.topics) >= maxTopics {
-		p.rememberLeftTopic(w.Now(), topic)
+		p.addRecentTopic(w.Now(), topic)
 		p.sendLeaveToRoom(w, topic, p.session.id)
 		return
 	}
 
 	p.session.topics = append(p.session.topics, topic)
-	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool { return l.topic == topic })
-	if len(p.recentlyLeft) == 0 {
-		p.recentlyLeft = nil
+	p.recentTopics = slices.DeleteFunc(p.recentTopics, func(r recentTopic) bool { return r.topic == topic })
+	if len(p.recentTopics) == 0 {
+		p.recentTopics = nil
 	}
 	p.session.sample = audit.Sample{}
 	p.dirty |= dirtySession | dirtyState
@@ -103,7 +103,7 @@ func (p *Entity) removeMembership(now time.Time, topic string) {
 		p.session.sample = audit.Sample{}
 		p.dirty |= dirtySession | dirtyState
 		p.local.Subscribers.Remove(follower{p}, topic)
-		p.rememberLeftTopic(now, topic)
+		p.addRecentTopic(now, topic)
 	}
 }
 
