@@ -125,10 +125,12 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 
 func (d *devServer) serveGamePages(l net.Listener) {
 	mux := http.NewServeMux()
-	paths := node.MountPages(mux, d.env.Games, false)
+	for _, path := range node.MountPages(mux, d.env.Games, false) {
+		d.logf("play in your browser: http://%s/%s", l.Addr(), path)
+	}
 	if _, err := os.Stat("page"); err == nil {
 		mux.Handle("GET /_page/", http.StripPrefix("/_page", http.FileServer(http.Dir("page"))))
-		paths = append(paths, "_page/")
+		d.logf("the files of your folder page: http://%s/_page/", l.Addr())
 	}
 
 	// A page's Content Security Policy allows POST /guest only at its own origin. Beyond loopback, this proxy would expose the node.
@@ -140,9 +142,6 @@ func (d *devServer) serveGamePages(l net.Listener) {
 	mux.HandleFunc("GET /config.json", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+nodeAddr)
 	})
-	for _, path := range paths {
-		d.logf("play in your browser: http://%s/%s", l.Addr(), path)
-	}
 	go func() { _ = (&http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}).Serve(l) }() // ends with l
 }
 
