@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"gamed/game"
@@ -363,7 +364,10 @@ func TestUnknownTopics(t *testing.T) {
 	}
 }
 
-func TestAdvance_ExplainsDaysOfTicks(t *testing.T) {
+// No real time passes in the bubble, so the result does not depend on the machine's speed.
+func TestAdvance_ExplainsDaysOfTicks(t *testing.T) { synctest.Test(t, advanceByDaysOfTicks) }
+
+func advanceByDaysOfTicks(t *testing.T) {
 	for expiry, want := range map[time.Duration]string{0: "probe:a still ticks every 50ms", 2 * time.Hour: ""} {
 		f := &tb{TB: t}
 		var test sync.WaitGroup
