@@ -36,7 +36,7 @@ var mutants = []mutant{
 		old:     "p.compareTopics(w.Now(), e.Ref)",
 		new:     "",
 		folder:  "test/sim",
-		tests:   "TestSimAudit_RepairsGap",
+		tests:   "TestSimAudit_ComparesTopics",
 	},
 	{
 		name:    "audit-of-a-large-room-never-ends",

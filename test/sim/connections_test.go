@@ -339,6 +339,18 @@ func TestSimAudit_RepairsGap(t *testing.T) {
 	}
 }
 
+// The game removes Ann, and the news never reaches her entity. Room and relay agree, so only her entity's topics differ from her socket's.
+func TestSimAudit_ComparesTopics(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		s := w.startDen(3, 0)
+		socket := s.ann.conn
+		w.drops = isKind(envelope.Removed)
+		w.callAll("remove", whom{Player: s.ann.name}, s.host)
+		w.expect(agreementTime, "the end of a socket that does not get its session's room", socket.closed.Load)
+		w.expectAgreement(s.ann)
+	})
+}
+
 // The room's reply to a resume overtakes the news that the game has removed Ann. So her entity thinks that the room has lost her.
 func TestSimRemoval_EndsRejoin(t *testing.T) {
 	for name, moves := range map[string]bool{"on the same owner": false, "after a move": true} {
