@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -69,16 +70,46 @@ func TestDeadLeader_ReplacedImmediately(t *testing.T) {
 	w.within(200*time.Millisecond, "new owners", w.serves)
 }
 
-// The leader dies at the end of a change from five voters to three, which one of the other two has not seen. So each counts different
-// voters before itself. With some member IDs they campaign at the same moment, and neither can win without the other's vote.
+// The leader dies, and the voter whose turn is first hangs. Only the third has noticed that, so it counts as many voters before itself as
+// the second. They campaign at the same moment, and neither can win without the other's vote. Only chance may repeat that.
 func TestElection_SplitVoteDoesNotRepeat(t *testing.T) {
+	const seeds = 12
+	runsByElections := map[uint64]int{}
+	for seed := range uint64(seeds) {
+		w := newWorld(t, Config{Store: store.InMemory, Random: rand.NewPCG(seed, 0).Uint64})
+		leader, followers := w.formFiveVoters()
+		slices.SortFunc(followers, func(a, b *node) int { return cmp.Compare(a.member, b.member) })
+		hung, third := followers[0], followers[2]
+		term := third.election.term
+
+		w.nodes = slices.DeleteFunc(w.nodes, func(n *node) bool { return n == hung })
+		w.step(third, LinkDown{ID: hung.cfg.Self})
+		w.kill(leader)
+
+		w.within(5*time.Second, "a new leader", func() bool { return third.leaderID() != 0 && third.leaderID() != leader.member })
+		runsByElections[third.Machine.log.node.BasicStatus().GetTerm()-term]++
+	}
+
+	if runsByElections[2] <= seeds/2 {
+		t.Errorf("runs by their number of elections = %v, want 2 elections in most", runsByElections)
+	}
+}
+
+func (w *world) formFiveVoters() (leader *node, followers []*node) {
+	w.t.Helper()
+	nodes := w.form("", "", "", "", "")
+	w.within(time.Minute, "five voters", func() bool { return len(nodes[0].table.Voters()) == 5 && w.isSettled() })
+	leader = nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.leaderID() == n.member })]
+	return leader, slices.DeleteFunc(nodes, func(n *node) bool { return n == leader })
+}
+
+// The leader dies at the end of a change from five voters to three, which one of the other two has not seen. So each counts different
+// voters before itself, and neither can win without the other's vote.
+func TestElection_VoterHasMissedEndOfChange(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(t, Config{Store: store.InMemory, Random: rand.NewPCG(seed, 0).Uint64})
-			nodes := w.form("", "", "", "", "")
-			w.within(time.Minute, "five voters", func() bool { return len(nodes[0].table.Voters()) == 5 && w.isSettled() })
-			leader := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.leaderID() == n.member })]
-			followers := slices.DeleteFunc(nodes, func(n *node) bool { return n == leader })
+			leader, followers := w.formFiveVoters()
 
 			var behind *node
 			for _, n := range followers {
