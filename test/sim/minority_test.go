@@ -15,7 +15,7 @@ import (
 // The lobby's owner is cut off a moment before a gateway on its side. Clients there leave as soon as they have a push that the majority
 // will not get, which may be before their own node has told them. They return to the majority, whose stream has gone on.
 func TestSimStreams_ClientLeavesMinorityEarly(t *testing.T) {
-	seeds(t, 2, 10, func(w *world) {
+	seeds(t, 10, 10, func(w *world) {
 		w.startNodes(5, 2, false, "memory")
 		w.addPlayers(12, 0)
 		w.settle()
