@@ -495,7 +495,7 @@ var mutants = []mutant{
 		old:     "c.Gateway.CheckSockets(r.partitions)",
 		new:     "",
 		folder:  "test/sim",
-		tests:   "TestSimFault_DelaysOnlyDependents/(pause|cut_off)",
+		tests:   "TestSimFailover_NewLinkClosesOlderTab",
 	},
 	{
 		name:    "evicted-ref-watermark-not-replicated",
@@ -684,7 +684,7 @@ var mutants = []mutant{
 		old:     "if n > uint64(len(s.frames)) {",
 		new:     "if n > uint64(len(s.frames))/16 {",
 		folder:  "test/sim",
-		tests:   "TestSim$",
+		tests:   "TestSimResume_ReplaysWholeHistory",
 	},
 	{
 		name:    "standing-number-is-not-persisted",

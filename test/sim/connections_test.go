@@ -573,6 +573,23 @@ func TestSimFailover_OlderTabIsReplaced(t *testing.T) {
 	}
 }
 
+// The GOAWAY for an older tab is lost with a link. The next link repairs that, without waiting for the audit.
+func TestSimFailover_NewLinkClosesOlderTab(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		s := w.startDen(3, 0)
+		w.hasAudit = false
+		w.drops = isGoaway
+		older := s.ann.conn
+		s.ann.abandonSocket()
+		s.ann.connect(s.roomNode)
+		w.expectNever(time.Second, "the scenario has not lost the GOAWAY", older.closed.Load)
+
+		w.drops = nil
+		w.do(fmt.Sprint("lose ", s.gateway.slot+1, " ", s.owner.slot+1))
+		w.expect(5*time.Second, "the end of the older tab's socket", older.closed.Load)
+	})
+}
+
 func (p *phone) disconnectIfOn(n *node, pause time.Duration) {
 	if p.conn.node == n {
 		p.disconnect(pause)

@@ -122,6 +122,23 @@ func TestSimFailover_ClientsOfLostGatewayResume(t *testing.T) {
 	}
 }
 
+// The client itself checks that it gets no state while the room has the pushes.
+func TestSimResume_ReplaysWholeHistory(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(2, 1, true, "memory")
+		members := w.addMembers(w.slots...)
+		speaker, absent := members[0], members[1]
+		absent.sleep(time.Minute)
+		for range stream.MaxPushes.Value() {
+			speaker.say()
+			w.run(100*time.Millisecond, nil)
+		}
+
+		absent.connect(w.slots[0])
+		w.expect(time.Second, "the replay", func() bool { return absent.offset == speaker.offset })
+	})
+}
+
 // The link breaks while HELLOs, WELCOMEs or replayed pushes are in flight.
 func TestSimFailover_LinkBreaksDuringResume(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
