@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gamed/game"
 	"gamed/game/monitor"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -364,8 +364,8 @@ func TestUnknownTopics(t *testing.T) {
 	}
 }
 
-// No real time passes in the bubble, so the result does not depend on the machine's speed.
-func TestAdvance_ExplainsDaysOfTicks(t *testing.T) { synctest.Test(t, advanceByDaysOfTicks) }
+// No real time passes here, so the result does not depend on the machine's speed.
+func TestAdvance_ExplainsDaysOfTicks(t *testing.T) { tier.InFakeTime(t, advanceByDaysOfTicks) }
 
 func advanceByDaysOfTicks(t *testing.T) {
 	for expiry, want := range map[time.Duration]string{0: "probe:a still ticks every 50ms", 2 * time.Hour: ""} {
