@@ -46,7 +46,9 @@ type ticket struct {
 
 type reply struct {
 	Choice int
-	Sent   time.Time // zero if the player was eliminated
+	Asked  time.Time     // when the client got the question
+	Delay  time.Duration // how long it meant to wait then. If Sent is much later, its process was starved
+	Sent   time.Time     // zero if the player was eliminated
 	Err    string
 }
 
@@ -290,8 +292,8 @@ func TestIslandPlayers_Subprocess(t *testing.T) {
 		testkit.Must(t, all.Wait())
 	}
 
-	answer := func(i, q int) {
-		a := reply{Choice: tier.Draw(11, "choice", os.Getenv("GAMED_BLOCK"), i, q) / 10, Sent: time.Now()}
+	answer := func(i, q int, a reply) {
+		a.Choice, a.Sent = tier.Draw(11, "choice", os.Getenv("GAMED_BLOCK"), i, q)/10, time.Now()
 		if _, err := clients[i].Call(ctx, topics[i], "answer", map[string]int{"q": q, "choice": a.Choice}); err != nil {
 			a.Err = err.Error()
 		}
@@ -311,7 +313,8 @@ func TestIslandPlayers_Subprocess(t *testing.T) {
 				tickets[i].Solved[q-1] = time.Now()
 			case p.Event == "question" && (q == 1 || tickets[i].Answers[q-2].isRight()):
 				delay := tier.Draw(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4, "delay", name, q)
-				time.AfterFunc(delay, func() { answer(i, q) })
+				a := reply{Asked: time.Now(), Delay: delay}
+				time.AfterFunc(delay, func() { answer(i, q, a) })
 			}
 		}}
 
