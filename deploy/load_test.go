@@ -13,10 +13,22 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// testLoadProfile makes few calls. On a busy machine a call can take a second, and a player's next one would then count as unsent.
+// allowUnsent keeps the machine's speed out of a load test's verdict. On a busy one a call can take seconds, and its player's next calls
+// are then never sent, which counts as failed. expectNoFailedCall judges the calls that were sent.
+const allowUnsent = "--max-errors=100%"
+
+func expectNoFailedCall(t *testing.T, report string) {
+	t.Helper()
+	if !strings.Contains(report, "verdict    PASSED") || strings.Contains(report, "count towards --max-errors") {
+		t.Errorf("the load test printed:\n%s\nwant it to pass without a failed call", report)
+	}
+}
+
 func (s *stack) testLoadProfile(t *testing.T) {
-	if out := s.compose("run", "--rm", "-T", "load", "--players=20", "--stages=3s:3"); !strings.Contains(out, "exact") {
-		t.Errorf("the load test printed:\n%s\nwant an exact result", out)
+	report := s.compose("run", "--rm", "-T", "load", "--players=20", "--stages=3s:3", allowUnsent)
+	expectNoFailedCall(t, report)
+	if !strings.Contains(report, "exact") {
+		t.Errorf("the load test printed:\n%s\nwant an exact result", report)
 	}
 }
 

@@ -123,12 +123,12 @@ func (s *studio) testUp(t *testing.T) {
 }
 
 // testOwnLoad plays the scenario that gamed new has written: from this machine through a kill, and then from a container.
-// The rate is low, because up to five clusters share the processors and the disk. A cluster that falls behind would fail the calls.
+// The rate is low, because up to five clusters share the processors and the disk.
 func (s *studio) testOwnLoad(t *testing.T) {
 	const started = "{{.Config.Hostname}} {{.State.StartedAt}}"
 	before := s.inspectNodes(started)
-	t.Log(s.run(s.binary, "load", "--compose", s.project, "--players=40", "--stages=5s:40", "--fault=1s:kill n2; 3s:start n2",
-		"--save-checks=checks.jsonl"))
+	expectNoFailedCall(t, s.run(s.binary, "load", "--compose", s.project, "--players=40", "--stages=5s:40",
+		"--fault=1s:kill n2; 3s:start n2", "--save-checks=checks.jsonl", allowUnsent))
 	if after := s.inspectNodes(started); before[1] == after[1] {
 		t.Errorf("the load test did not restart gamed-2; start times: %v", after)
 	}
