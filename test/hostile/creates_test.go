@@ -4,6 +4,7 @@ package hostile
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
+
+// callInterval keeps a client just below the default limit of 60 calls a second.
+const callInterval = time.Second / 55
 
 // TestClient_CreationIsLimited: a client creates as many rooms, accounts or waiting commands as its rate allows. The server's memory must
 // grow by at most 1 MiB, in the full tier after ten minutes.
@@ -44,7 +48,7 @@ func TestClient_CreationIsLimited(t *testing.T) {
 			t.Parallel()
 			n := startAs(t, hoardCommand())
 			n.warmUp()
-			before := n.live()
+			before := n.medianLive(func() { time.Sleep(3 * callInterval) })
 
 			p := dial(t, n.Players)
 			testkit.Must(t, p.SetDeadline(time.Time{}))
@@ -56,21 +60,36 @@ func TestClient_CreationIsLimited(t *testing.T) {
 			testkit.Must(t, err)
 			go func() { _, _ = p.r.WriteTo(nowhere{}) }()
 
-			calls := 55 * tier.Pick(10, 10, 600)
-			began := time.Now()
-			for i := range calls {
-				_, err := p.Write(tc.frame(i))
-				testkit.Must(t, err)
-				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / 55)))
+			calls, began := 0, time.Now()
+			send := func(count int) {
+				for range count {
+					_, err := p.Write(tc.frame(calls))
+					testkit.Must(t, err)
+					time.Sleep(time.Until(began.Add(time.Duration(calls) * callInterval)))
+					calls++
+				}
 			}
+			send(int(tier.Pick(10*time.Second, 10*time.Second, 10*time.Minute) / callInterval))
 
-			grown := n.live() - before
+			grown := n.medianLive(func() { send(3) }) - before
 			t.Logf("%d KiB after %d calls", grown>>10, calls)
 			if grown > 1<<20 {
 				t.Errorf("memory growth = %d KiB, want at most 1024", grown>>10)
 			}
 		})
 	}
+}
+
+// medianLive is the median of many readings of live, with a call of between after each. A single reading is off by up to 200 KiB: it
+// includes what the node allocates between the collection and the count.
+func (n *node) medianLive(between func()) int {
+	readings := make([]int, 31)
+	for i := range readings {
+		readings[i] = n.live()
+		between()
+	}
+	slices.Sort(readings)
+	return readings[len(readings)/2]
 }
 
 // warmUp makes the node allocate what it needs only once.
@@ -80,5 +99,4 @@ func (n *node) warmUp() {
 		_, err := p.call(uint64(i+1), topic, "join", nil)
 		testkit.Must(n.t, err)
 	}
-	n.live()
 }
