@@ -1,5 +1,5 @@
 # The image of the server: one static binary and the public CA roots. It has no shell, and runs as the user 65532.
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=golang:1.27
 ARG PGO=cmd/gamed/cpu.pgo
 
 FROM ${GO_IMAGE} AS modules

@@ -5,8 +5,8 @@ FUZZTIME ?= 2000x
 MINUTES  ?= 10
 CASES    ?= quorum_files|shows_new_postgres|shows_mixed_files
 RUNS     ?= 3
-RELEASER := v2.17.0
-LINT     := v2.15.0
+RELEASER := v2.20.7
+LINT     := v2.16.0
 TESTSUM  := v1.13.0
 GOBIN    := $(shell go env GOPATH)/bin
 

@@ -86,7 +86,7 @@ services:
     build:
       context: .
       args:
-        GO_IMAGE: ${GO_IMAGE:-golang:1.26}
+        GO_IMAGE: ${GO_IMAGE:-golang:1.27}
     entrypoint: [/gamed, init, /secrets, "--bind=${GAMED_BIND:-127.0.0.1}", "--hosts=${GAMED_HOSTS:-localhost}"]
     environment:
       <<: *alerting
@@ -208,7 +208,7 @@ services:
     build:
       context: .
       args:
-        GO_IMAGE: ${GO_IMAGE:-golang:1.26}
+        GO_IMAGE: ${GO_IMAGE:-golang:1.27}
         PACKAGE: ./loadtest/cmd/gamed-load
     entrypoint: [/gamed, bank, "--addr=proxy:7300"]
     depends_on:

@@ -54,7 +54,7 @@ func newStudio(t *testing.T) *studio {
 	output(t, "", nil, testkit.Gamed(t), "new", s.dir, "--source", tree)
 
 	// With the workspace, the module's copy of gamed need not be compiled. TestReadmeCommands checks that it equals the tree.
-	workspace := fmt.Sprintf("go 1.26.0\nuse ./mygame\nreplace gamed => %q\n", tree)
+	workspace := fmt.Sprintf("go 1.27.0\nuse ./mygame\nreplace gamed => %q\n", tree)
 	testkit.Must(t, os.WriteFile(parent+"/go.work", []byte(workspace), 0o600))
 	s.module = module{root: s.dir, packages: []string{"."}, usesCompiler: tier.IsFull()}
 
