@@ -198,6 +198,7 @@ func New(opt Options) *Core {
 	}
 	o.Owns = c.Partitions.Owns
 	o.TakeSaved = c.Partitions.Take
+	o.Unreserve = c.Partitions.Unreserve
 	o.IsHeld = opt.Guard.IsHeld
 	o.Reroute = c.Router.Reroute
 	o.Refuse = c.handleUndeliverable

@@ -251,7 +251,7 @@ func (o *Outbox) attachToPartition(ps *Partitions, key string) {
 	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 	o.partition = p
-	if r := p.records[key]; r != nil && r.phase == building && r.isEmpty() {
+	if r := p.records[key]; r.isReservedAndEmpty() {
 		o.record = r
 		r.phase = running
 	}

@@ -247,12 +247,13 @@ func (p *partition) forgetWhatIsStored() {
 	p.storedBatch = store.Version{}
 }
 
-// Keys returns the chosen keys of the entities of a partition, sorted. isChosen runs under the partition's lock.
+// Keys returns the chosen keys of the entities of a partition, sorted. That includes those without state: a new owner must activate each
+// Record, because only its worker can tell that nothing uses it. isChosen runs under the partition's lock.
 func (ps *Partitions) Keys(partitionID uint16, isChosen func(key string) bool) (keys []string) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
-	for key, r := range sched.Range(p.records) {
-		if isChosen(key) && !r.isEmpty() {
+	for key := range sched.Keys(p.records) {
+		if isChosen(key) {
 			keys = append(keys, key)
 		}
 	}
@@ -280,6 +281,16 @@ func (ps *Partitions) Take(key string, partitionID uint16) (s state.Sections, id
 		return nil, 0
 	}
 	return r.sections.Sections(), time.Duration(ps.now.Load() - r.changedAt)
+}
+
+// Unreserve implements shard.Options.Unreserve. No entity will evict the empty Record that Take has reserved, so Tick does.
+func (ps *Partitions) Unreserve(key string, partitionID uint16) {
+	p := ps.lockPartition(partitionID)
+	defer p.mu.Unlock()
+	if r := p.records[key]; p.owner != nil && r.isReservedAndEmpty() {
+		r.phase = inactive
+		p.owner.deleted = append(p.owner.deleted, r)
+	}
 }
 
 // Put stores the state of an entity that no longer runs here.

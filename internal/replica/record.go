@@ -82,6 +82,9 @@ func (r *Record) hasCommittedVersion() bool {
 // isEmpty reports whether r belongs to an entity that is not running and has no state.
 func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
 
+// isReservedAndEmpty reports whether r is kept for a worker, and has no state. r may be nil.
+func (r *Record) isReservedAndEmpty() bool { return r != nil && r.phase == building && r.isEmpty() }
+
 // wholeState returns the state of a record whose entity is not running, as a change that builds it from nothing.
 func (r *Record) wholeState() *state.Change { return r.sections.Sections().Change() }
 

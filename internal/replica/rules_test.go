@@ -411,3 +411,22 @@ func TestAlarms_AreResentAfterALoss(t *testing.T) {
 		t.Errorf("CountAlarms, isRestored = %d, %v; want 2, true", got, other.isRestored)
 	}
 }
+
+// A new owner may inherit a record without state. No entity is built from it, so none would ever evict it.
+func TestUnreserve_EvictsEmptyRecord(t *testing.T) {
+	w, owner, _ := copied()
+	all := func(string) bool { return true }
+	p := owner.ps.lockPartition(simPart)
+	p.addRecord(simKeys[0]).base = nowhere
+	p.mu.Unlock()
+
+	for _, key := range owner.ps.Keys(simPart, all) { // as Workers.Activate does
+		if s, _ := owner.ps.Take(key, simPart); s == nil {
+			owner.ps.Unreserve(key, simPart)
+		}
+	}
+	owner.ps.Tick(w.now)
+	if len(p.records) > 0 {
+		t.Errorf("records = %v, want none", p.records)
+	}
+}

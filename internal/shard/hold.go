@@ -54,7 +54,7 @@ func (h *hold) poll(w *Worker) {
 
 	defer h.count(w.pool, -1)
 	if isCurrent && w.slots[h.key] == nil && w.ownsPartition(h.partition) {
-		w.restoreSavedEntity(h.key, h.partition)
+		w.restoreOrUnreserve(h.key, h.partition)
 	}
 	w.handleMessagesAfterLoad(h.key, &h.waiting, LoadNormally, nil)
 }

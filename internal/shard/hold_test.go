@@ -40,3 +40,25 @@ func TestHold_DelaysAnEntityAndLosesNoMessage(t *testing.T) {
 		})
 	})
 }
+
+func TestActivate_UnreservesKeysWithoutState(t *testing.T) {
+	everyDispatch(t, func(t *testing.T, d Dispatch) {
+		tier.InFakeTime(t, func(t *testing.T) {
+			const held, free = "player/ann", "player/bob"
+			heldUntil := time.Now().Add(time.Second)
+			var unreserved atomic.Int32
+			o := newTrace().options(d)
+			o.IsHeld = func(key string) bool { return key == held && time.Now().Before(heldUntil) }
+			o.TakeSaved = func(string, uint16) (state.Sections, time.Duration) { return nil, 0 }
+			o.Unreserve = func(string, uint16) { unreserved.Add(1) }
+			ws := NewWorkers(o)
+			defer ws.Close()
+
+			ws.Activate([]string{held, free}, func() {})
+			time.Sleep(2 * time.Second)
+			if got := unreserved.Load(); got != 2 {
+				t.Errorf("unreserved keys = %d, want 2", got)
+			}
+		})
+	})
+}

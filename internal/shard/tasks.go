@@ -228,7 +228,14 @@ func (ws *Workers) Activate(keys []string, done func()) {
 
 func (w *Worker) activate(key string) {
 	if partition := PartitionOf(key); w.slots[key] == nil && w.ownsPartition(partition) && !w.holdIfNeeded(key, partition) {
-		w.restoreSavedEntity(key, partition)
+		w.restoreOrUnreserve(key, partition)
+	}
+}
+
+// restoreOrUnreserve creates an entity for which no message waits, if it has a saved state.
+func (w *Worker) restoreOrUnreserve(key string, partition uint16) {
+	if w.restoreSavedEntity(key, partition) == nil && w.pool.opt.Unreserve != nil {
+		w.pool.opt.Unreserve(key, partition)
 	}
 }
 

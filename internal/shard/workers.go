@@ -103,6 +103,8 @@ type Options struct {
 	// TakeSaved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
 	// state.
 	TakeSaved func(key string, partition uint16) (s state.Sections, idle time.Duration)
+	// Unreserve reports that TakeSaved has returned nil, and no entity is created in its place. It may be nil.
+	Unreserve func(key string, partition uint16)
 	// IsAlive reports whether a node is in the table. It is passed to OnTableChanged of entities that TakeSaved restored.
 	IsAlive func(NodeID) bool
 	// HasLease reports whether entities may act now: handle messages and timers, and release their output. While it returns false, messages
