@@ -9,6 +9,7 @@ import (
 	"gamed/game"
 	"gamed/game/crowd"
 	"gamed/game/gametest"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -111,6 +112,67 @@ func TestBranched_ExpiresWhenLeadIsIdle(t *testing.T) {
 	tr.pass(15 * time.Second)
 	if members := tr.members.Members(overIsland.joined); !hasClosed || len(members) > 0 {
 		t.Errorf("with an idle bridge: has expired = %v, members = %q; want true and none", hasClosed, members)
+	}
+}
+
+// rewoundRoom is a room that the call "rewind" rolls back to *earlier, as a power cut does.
+type rewoundRoom struct {
+	part.Room
+	earlier *[]byte
+}
+
+func (r rewoundRoom) OnCall(c *part.Context, m *part.Message) {
+	if m.Event != "rewind" {
+		r.Room.OnCall(c, m)
+	} else if r.Restore(*r.earlier) == nil {
+		c.Changed()
+	}
+}
+
+func TestBranched_CorrectsMembersAfterRollback(t *testing.T) {
+	const lead, branch = "x:a..1", "x:a..1.0"
+	cases := map[string]func(w *gametest.World){
+		"next entry": func(w *gametest.World) { w.Player("host").OK(lead, "change", nil) },
+		"silence":    func(w *gametest.World) { w.Advance(time.Hour) },
+	}
+	for name, wait := range cases {
+		t.Run(name, func(t *testing.T) {
+			var earlier []byte
+			g := crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(
+				game.On("change", func(n *int, _ *game.RoomContext, _ game.None) (game.None, error) {
+					*n++
+					return game.None{}, nil
+				}, game.Anyone),
+				game.Read("count", func(_ int, c *game.RoomContext, _ game.None) (map[string]int, error) {
+					return map[string]int{"members": c.MemberCount()}, nil
+				}, game.Anyone))})
+			kindOf := g.Room
+			g.Room = func(id string) game.Room {
+				kind := kindOf(id)
+				return part.NewKind(*kind.Capabilities(), func() part.Room { return rewoundRoom{Room: kind.New(), earlier: &earlier} })
+			}
+
+			w := gametest.New(t, g)
+			count := func() int64 {
+				w.Advance(5 * time.Second)
+				return w.Player("host").OK(lead, "count", nil).Int("members")
+			}
+			w.Player("host").OK(lead, "change", nil)
+			w.Player("ann").OK(branch, "join", nil)
+			count()
+			earlier = w.State(game.Address{Topic: lead})
+			w.Player("ann").OK(branch, "leave", nil)
+			count()
+
+			w.Player("host").OK(lead, "rewind", nil)
+			if got := count(); got != 1 {
+				t.Fatalf("members after the rollback = %d, want 1", got)
+			}
+			wait(w)
+			if got := count(); got != 0 {
+				t.Errorf("members = %d, want 0", got)
+			}
+		})
 	}
 }
 

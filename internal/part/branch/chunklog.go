@@ -47,6 +47,7 @@ type chunkBatch struct {
 	Chunks    []chunk `msgpack:",omitempty"`
 	IsRestart bool    `msgpack:",omitempty"` // the log lacks the reader's position, so messages are missing before Chunks
 	SentAt    int64   `msgpack:",omitempty"` // between clusters: the writer's time, in Unix nanoseconds
+	Received  *int64  `msgpack:",omitempty"` // to a branch: the writer's position in the branch's log; nil if it runs gamed 0.5
 }
 
 func chunkKey(id int64) string { return strconv.FormatInt(id, 36) }

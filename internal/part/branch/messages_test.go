@@ -22,7 +22,7 @@ func TestFormats_AreStable(t *testing.T) {
 			&islandCall{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}, nil, nil, false}}, true, false, nil, 0}),
 		encode(&report{Members: 1, Answer: &islandReply{2, protocol.CodeOK, b}, Message: &forwardedMessage{part.Address{}, "e", b, true, 3},
 			Sum: &roundSum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
-		encode(&chunkBatch{logPosition{1, "i", 2, nil}, 3, []chunk{{b, true}}, true, 0}),
+		encode(&chunkBatch{logPosition{1, "i", 2, nil}, 3, []chunk{{b, true}}, true, 0, nil}),
 	} {
 		if text, err := wire.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
 			t.Errorf("testdata/formats.jsonl is missing %s (%v)", text, err)

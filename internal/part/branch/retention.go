@@ -45,7 +45,7 @@ func (r *Room) ackIslandPositions(c *part.Context) {
 		wait = max(wait, abandonAfter-c.At.Sub(p.Seen))
 	}
 	if wait > 0 { // without bridges, nothing else may wake this room
-		c.After(trimTimer, wait)
+		c.After(silenceTimer, wait)
 	}
 }
 

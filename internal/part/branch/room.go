@@ -24,7 +24,7 @@ func (k RoomKind) Capabilities() *part.Capabilities {
 	caps.StateType = nil         // the game's state is wrapped
 	caps.WatchesStoppages = true // a follower reports to its parent when its play clock stops
 	caps.HasOnClose = inner.HasOnClose && !k.Location.isBranch()
-	caps.IsHeartbeat = isBridgeHeartbeat
+	caps.IsHeartbeat = isHeartbeat
 	caps.CheckOutcome = func(event string, sent part.Payload) (ignored int, ok bool) {
 		if inner.CheckOutcome != nil {
 			ignored, ok = inner.CheckOutcome(event, sent)
@@ -120,7 +120,7 @@ const (
 	beatTimer      = ".beat"
 	retryTimer     = ".retry"
 	finishTimer    = ".finish"
-	trimTimer      = ".trim"
+	silenceTimer   = ".trim"
 	keepAliveTimer = ".touch"
 )
 
@@ -293,7 +293,8 @@ func (r *Room) OnTimer(c *part.Context, name string) {
 		}
 	case retryTimer:
 		r.scheduleRetry(c)
-	case trimTimer:
+	case silenceTimer:
+		r.pollBranchesWithMembers(c)
 	default:
 		if !r.isClosing() {
 			r.runGameHandler(c, func() { r.inner.OnTimer(c, name) })
@@ -325,10 +326,10 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 // at the end of each handler.
 func (r *Room) flushToPeers(c *part.Context) {
 	if r.location.isBranch() {
-		r.sendBatchToPeer(c, r.location.Lead, &r.Parent)
+		r.sendMissingChunks(c, r.location.Lead, &r.Parent)
 	} else if r.EntryLog.endPosition() != 0 {
 		for i := range r.location.Branches {
-			r.sendBatchToPeer(c, r.location.branchTopic(i), r.ensureFollower(r.location.branchTopic(i)))
+			r.sendMissingChunks(c, r.location.branchTopic(i), r.ensureFollower(r.location.branchTopic(i)))
 		}
 	}
 
@@ -444,7 +445,7 @@ func (r *Room) OnClose(c *part.Context) {
 	r.answerLongPollingBridges(c, false)
 	for i := range r.location.Branches {
 		topic := r.location.branchTopic(i)
-		r.sendBatchToPeer(c, topic, r.ensureFollower(topic))
+		r.sendMissingChunks(c, topic, r.ensureFollower(topic))
 		c.Deliver(part.Address{Topic: topic}, closedEvent, nil)
 	}
 }

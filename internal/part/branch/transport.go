@@ -18,14 +18,47 @@ import (
 // that writes a log calls the room that reads it. Between clusters, a bridge fetches batches from the writer, and passes them to the
 // reader.
 
-// sendBatchToPeer sends a room of this cluster the chunks that it is missing. Only one call is in flight at a time.
+// sendMissingChunks sends a room of this cluster the chunks that it has not acknowledged.
+func (r *Room) sendMissingChunks(c *part.Context, topic string, p *peer) {
+	if p.Acked != r.outgoingLogForPeer(topic).endPosition() {
+		r.sendBatchToPeer(c, topic, p)
+	}
+}
+
+// sendBatchToPeer sends a room of this cluster its next batch, which may be empty. Only one call is in flight at a time.
+//
+// A power cut may roll back only one of two rooms. A branch that has nothing new to report would not notice, and its parent would keep a
+// wrong number of members. So a branch learns its parent's position from each batch, as a head does from each call of a bridge.
 func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
-	if p.Acked == r.outgoingLogForPeer(topic).endPosition() || p.NextCall.After(c.At) {
+	if p.NextCall.After(c.At) {
 		return
 	}
+
+	b := r.nextBatchFor(c, topic, logPosition{After: p.Acked})
+	if !r.location.isBranch() {
+		b.Received = &p.Received
+	}
 	p.NextCall = c.At.Add(2 * part.AskTimeout)
-	c.Ask(part.Address{Topic: topic}, batchEvent, encode(new(r.nextBatchFor(c, topic, logPosition{After: p.Acked}))), batchEvent+" "+topic)
+	c.Ask(part.Address{Topic: topic}, batchEvent, encode(&b), batchEvent+" "+topic)
 	c.Changed()
+}
+
+// markSeen records a sign of life of a peer in this cluster. The members of a branch keep this room's play clock running, so they are not
+// believed for ever: see pollBranchesWithMembers.
+func (p *peer) markSeen(c *part.Context) {
+	p.Seen = c.At
+	if p.Members > 0 {
+		c.After(silenceTimer, abandonAfter)
+	}
+}
+
+// pollBranchesWithMembers makes the branches that this room takes for occupied compare positions, after all have been silent.
+func (r *Room) pollBranchesWithMembers(c *part.Context) {
+	for topic, p := range sched.Range(r.Followers) {
+		if p.Origin == 0 && p.Members > 0 {
+			r.sendBatchToPeer(c, topic, p)
+		}
+	}
 }
 
 // outgoingLogForPeer returns the log that a peer reads: ReportLog for this room's parent, and EntryLog for its followers.
@@ -72,7 +105,7 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 
 	c.Changed()
 	if status != protocol.CodeUnavailable {
-		p.Seen = c.At
+		p.markSeen(c)
 	}
 	at, err := decode[logPosition](answer)
 	if status != protocol.CodeOK || err != nil {
@@ -115,7 +148,9 @@ func (r *Room) handleBatchFromPeer(c *part.Context, m *part.Message) error {
 		return err
 	}
 	if from.isBranch() {
-		r.ensureFollower(m.From.Topic).Seen = c.At
+		defer r.ensureFollower(m.From.Topic).markSeen(c) // with the members that the batch reports
+	} else if isAllAcked := r.Parent.Acked == r.ReportLog.endPosition(); isAllAcked && b.Received != nil && *b.Received != r.Parent.Acked {
+		r.SentMembers = -1
 	}
 	return r.applyAndAckBatch(c, m.From.Topic, &b, logPosition{})
 }
@@ -151,9 +186,9 @@ const (
 	TakeReports  = bridgePrefix + "take_reports" // hub
 )
 
-// isBridgeHeartbeat reports whether m is a bridge's call that brings the lead no news. Its calls to a head do keep that head alive.
-func isBridgeHeartbeat(m *part.Message) bool {
-	if m.Event != TakeReports {
+// isHeartbeat reports whether m is a poll that brings the lead or a branch no news. A bridge's calls to a head do keep that head alive.
+func isHeartbeat(m *part.Message) bool {
+	if m.Event != TakeReports && m.Event != batchEvent {
 		return m.Event == GetEntries
 	}
 	batch := m.Payload.Fields()
