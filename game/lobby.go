@@ -175,7 +175,7 @@ func (l *lobby) findRoomForPlayer(c *part.Context, player string, wanted Labels)
 // sendReservation sends a reservation to the best room, or to a new one.
 func (l *lobby) sendReservation(c *part.Context, r reservation) {
 	topic := ""
-	room := lobbyEntry{listing: listing{Labels: r.Labels, Free: l.seatsPerRoom}}
+	room := lobbyEntry{Labels: r.Labels, Free: l.seatsPerRoom}
 	for t, candidate := range listedRooms(c).All() {
 		if candidate.freeSeatCount() == 0 {
 			break

@@ -28,7 +28,7 @@ func TestValues_RoundTrip(t *testing.T) {
 	if got := ann.OK("slot:a", "save", gametest.JSON(saved)).String(); got != saved {
 		t.Errorf("reply = %s, want %s", got, saved)
 	}
-	for _, want := range strings.Split(strings.Trim(saved, "{}"), `,"`) {
+	for want := range strings.SplitSeq(strings.Trim(saved, "{}"), `,"`) {
 		if got := ann.State("slot:a").String(); !strings.Contains(got, want) {
 			t.Errorf("synchronized state = %s, want it to contain %s", got, want)
 		}

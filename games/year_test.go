@@ -85,7 +85,7 @@ func (y *year) vote(topic string) {
 
 func (y *year) show(topic string) {
 	question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 2}
-	show := trivia.Show{Prize: 100, Questions: []trivia.Question{question}, Rules: trivia.Rules{HasExport: true, HasPages: true}}
+	show := trivia.Show{Prize: 100, Questions: []trivia.Question{question}, HasExport: true, HasPages: true}
 	y.Player("host").OK(topic, "open", show.Payload())
 	y.everybody(topic, "join", "{}")
 	y.Player("host").OK(topic, "start", nil)

@@ -60,7 +60,7 @@ func TestCodes(t *testing.T) {
 
 	n := 0
 	for class, codes := range want {
-		for _, c := range strings.Fields(codes) {
+		for c := range strings.FieldsSeq(codes) {
 			n++
 			if got := Code(c).Class(); got != class {
 				t.Errorf("Class of %s = %s, want %s", c, got, class)

@@ -32,7 +32,7 @@ type objects map[string]any
 // decode reads documents strictly. Kubernetes may ignore a misspelt or misplaced field, but here it is an error.
 func (o objects) decode(t *testing.T, text []byte) {
 	t.Helper()
-	for _, doc := range bytes.Split(text, []byte("\n---\n")) {
+	for doc := range bytes.SplitSeq(text, []byte("\n---\n")) {
 		var head metav1.PartialObjectMetadata
 		must(t, yaml.Unmarshal(doc, &head))
 		object, isKnown := map[string]any{

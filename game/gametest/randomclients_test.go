@@ -273,9 +273,9 @@ func (c *crowd) fill(v reflect.Value, h habit, depth int) {
 		c.fill(v.Index(0), h, depth-1)
 		c.fill(v.Index(1), h, depth-1)
 	case kind == reflect.Struct:
-		for i := range v.NumField() {
+		for _, field := range v.Fields() {
 			if c.random.IntN(8) > 0 {
-				c.fill(v.Field(i), h, depth-1)
+				c.fill(field, h, depth-1)
 			}
 		}
 	}

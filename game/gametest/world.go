@@ -98,7 +98,7 @@ func New(t testing.TB, games ...game.Game) *World {
 	w.random = rand.NewPCG(1, 1)
 	w.local.Rand = rand.New(w.random) // tests want the same numbers each time
 
-	roomsLocal := &room.Local{Local: entity.Local{Rand: w.local.Rand}}
+	roomsLocal := &room.Local{Rand: w.local.Rand}
 	w.worker = shard.NewStepper(shard.Options{
 		New: func(_ *shard.Worker, key string) shard.Entity {
 			if _, ok := envelope.PlayerOf(key); ok {

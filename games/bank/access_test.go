@@ -20,7 +20,7 @@ func TestBank_OnlyBankerCreatesMoney(t *testing.T) {
 	ann.OK(Topic, "deposit", amount{Amount: 10})
 
 	ann.SetRole("guest")
-	ann.Refused(protocol.CodeForbidden, Topic, "transfer", transfer{To: "bob", amount: amount{Amount: 1}})
+	ann.Refused(protocol.CodeForbidden, Topic, "transfer", transfer{To: "bob", Amount: 1})
 	if balance := ann.OK(Topic, "balance", nil).Int("balance"); balance != 10 {
 		t.Errorf("balance = %d, want 10", balance)
 	}

@@ -12,7 +12,7 @@ import (
 
 func oneQuestion(access Access) Show {
 	return Show{Questions: []Question{{Text: "?", Choices: []string{"a", "b"}, Answer: 1, Seconds: 10}}, Prize: 100, Pause: 3,
-		Rules: Rules{NeedsApproval: true, HasPages: true, HasExport: true}, Access: access}
+		NeedsApproval: true, HasPages: true, HasExport: true, Access: access}
 }
 
 func (h hall) withRole(name, role string) *gametest.Player {

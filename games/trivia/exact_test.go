@@ -20,8 +20,8 @@ import (
 func TestCounts_AreExact(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
-		show := Show{Prize: rapid.Int64Range(0, 1000).Draw(rt, "prize"), Pause: float64(rapid.IntRange(0, 3).Draw(rt, "pause"))}
-		show.Grace = three.Grace
+		show := Show{Prize: rapid.Int64Range(0, 1000).Draw(rt, "prize"), Pause: float64(rapid.IntRange(0, 3).Draw(rt, "pause")),
+			Grace: three.Grace}
 		for range rapid.IntRange(1, 4).Draw(rt, "questions") {
 			q := Question{Text: "?", Choices: []string{"a", "b", "c"}[:rapid.IntRange(2, 3).Draw(rt, "choices")], Seconds: 5}
 			q.Answer = rapid.IntRange(0, len(q.Choices)-1).Draw(rt, "answer")

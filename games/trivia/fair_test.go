@@ -127,7 +127,7 @@ type sweptShow struct {
 
 func startSweptShow(t *testing.T, kind string, f fault) *sweptShow {
 	question := Question{Text: "?", Choices: []string{"right", "wrong"}, Seconds: sweptSeconds}
-	show := Show{Questions: []Question{question, question}, Prize: 1200, Pause: sweptPause, Rules: Rules{Kind: kind}}
+	show := Show{Questions: []Question{question, question}, Prize: 1200, Pause: sweptPause, Kind: kind}
 	show.Grace = three.Grace
 	if kind == Points {
 		show.Places = 4

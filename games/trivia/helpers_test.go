@@ -16,7 +16,7 @@ import (
 const friday = "trivia:friday"
 
 // three is a show of three questions with the correct answers 1, 0 and 2. Each is open for 10 s, with the minimum grace period.
-var three = Show{Prize: 100, Pause: 3, Pace: Pace{Grace: 0.3}, Questions: []Question{
+var three = Show{Prize: 100, Pause: 3, Grace: 0.3, Questions: []Question{
 	{Text: "one?", Choices: []string{"a", "b", "c"}, Answer: 1, Seconds: 10},
 	{Text: "two?", Choices: []string{"a", "b"}, Answer: 0, Seconds: 10},
 	{Text: "three?", Choices: []string{"a", "b", "c", "d"}, Answer: 2, Seconds: 10},

@@ -80,7 +80,7 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 	question := Question{Text: "?", Choices: []string{"a", "b", "right"}, Answer: 2, Seconds: 2}
 	const prize = 1_000_003
 	a.pass(3 * time.Second)
-	a.host.OK(a.topic, "open", Show{Questions: slices.Repeat([]Question{question}, 3), Prize: prize, Rules: Rules{IsManual: true}}.Payload())
+	a.host.OK(a.topic, "open", Show{Questions: slices.Repeat([]Question{question}, 3), Prize: prize, IsManual: true}.Payload())
 	a.pass(3 * time.Second)
 
 	fans := map[*shore][]fan{}

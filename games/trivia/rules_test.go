@@ -138,7 +138,7 @@ func TestExport_ManyPages(t *testing.T) {
 	h.start()
 	h.does("abort", "{}")
 	h.Advance(time.Second)
-	all := cursor{Cursor: crowd.Cursor{Width: 1 << 50}, Version: h.does("questions", "{}").Text("version")}
+	all := cursor{Width: 1 << 50, Version: h.does("questions", "{}").Text("version")}
 	if !h.host.OK(friday, "export", all).Has("next") {
 		t.Error("all rows fit into one page, so the test proves nothing")
 	}
@@ -326,7 +326,7 @@ func TestShow_ToleratesUnreachablePlayers(t *testing.T) {
 }
 
 func TestPayout_UnreachableWinnerPaidAfterNextShow(t *testing.T) {
-	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Rules: Rules{NeedsApproval: true}}, "ann", "gone")
+	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, NeedsApproval: true}, "ann", "gone")
 	h.start()
 	h.answer("ann", 1, 1)
 	h.answer("gone", 1, 1)
@@ -343,7 +343,7 @@ func TestPayout_UnreachableWinnerPaidAfterNextShow(t *testing.T) {
 }
 
 func TestExport_ReportsIncomplete(t *testing.T) {
-	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Rules: Rules{NeedsApproval: true, HasExport: true}}, "ann", "gone")
+	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, NeedsApproval: true, HasExport: true}, "ann", "gone")
 	h.start()
 	h.answer("ann", 1, 1)
 	h.answer("gone", 1, 1)
@@ -371,7 +371,7 @@ func TestHost_LateJoinMakesNobodyElseLate(t *testing.T) {
 }
 
 func TestLeader_WinsWhileAbsentAtEnd(t *testing.T) {
-	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Pause: 3, Rules: Rules{Kind: Points}}, "ann", "idle")
+	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Pause: 3, Kind: Points}, "ann", "idle")
 	h.start()
 	h.answer("ann", 1, 1)
 	h.result()

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -54,9 +55,7 @@ func mustMint(t testing.TB, k *Key, cluster string, c Claims, life time.Duration
 func signed(t testing.TB, m jwt.SigningMethod, key any, header, body map[string]any) string {
 	t.Helper()
 	tok := jwt.NewWithClaims(m, jwt.MapClaims(body))
-	for k, v := range header {
-		tok.Header[k] = v
-	}
+	maps.Copy(tok.Header, header)
 	s, err := tok.SignedString(key)
 	if err != nil {
 		t.Fatal(err)

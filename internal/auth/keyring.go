@@ -404,8 +404,8 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 		return "", errors.New("the token would already be expired")
 	}
 
-	body := claims{Topics: topics, MaxPrize: c.MaxPrize, RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player,
-		Audience: jwt.ClaimStrings{cluster}, IssuedAt: jwt.NewNumericDate(now), ExpiresAt: jwt.NewNumericDate(expiry)}}
+	body := claims{Topics: topics, MaxPrize: c.MaxPrize, Subject: c.Player,
+		Audience: jwt.ClaimStrings{cluster}, IssuedAt: jwt.NewNumericDate(now), ExpiresAt: jwt.NewNumericDate(expiry)}
 	if c.Role != "" {
 		body.Role = c.Role
 	}

@@ -72,8 +72,8 @@ type terminal struct {
 
 func newTerminal(environ ...string) *terminal {
 	t := &terminal{signals: make(chan os.Signal, 4)}
-	t.Env = Env{Program: Program{Games: catalog.Of(games.All()...)},
-		Process: cmdkit.Process{Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err, Environ: environ},
+	t.Env = Env{Games: catalog.Of(games.All()...),
+		Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err, Environ: environ,
 		Signals: t.signals, newServer: noNode}
 	return t
 }
@@ -173,7 +173,7 @@ func TestHelp_MatchesGolden(t *testing.T) {
 func TestCommands_NamesAndFlagsAreStable(t *testing.T) {
 	tm := newTerminal()
 	root := NewRoot(&tm.Env)
-	for _, name := range strings.Fields("serve play members table locate players player events top check drain config health version " +
+	for name := range strings.FieldsSeq("serve play members table locate players player events top check drain config health version " +
 		"completion") {
 		root.InitDefaultCompletionCmd()
 		if c, _, err := root.Find([]string{name}); err != nil || c == root {
@@ -182,7 +182,7 @@ func TestCommands_NamesAndFlagsAreStable(t *testing.T) {
 	}
 
 	serve, _, _ := root.Find([]string{"serve"})
-	for _, name := range strings.Fields(`node cluster listen mesh gossip admin advertise advertise-players join
+	for name := range strings.FieldsSeq(`node cluster listen mesh gossip admin advertise advertise-players join
 		expect rate-limit heartbeat session-ttl drain-timeout
 		data-dir store policy copies dispatch workers restore auth auth-key-file tls-cert tls-key
 		gossip-key-file mesh-ca mesh-cert mesh-key insecure config log-level log-format`) {

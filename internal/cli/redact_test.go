@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 )
 
@@ -18,7 +17,7 @@ func TestSecrets_RedactedInOutputOfCommands(t *testing.T) {
 		check := func(args []string, environ ...string) {
 			var out strings.Builder
 			Run(args, &Env{
-				Process: cmdkit.Process{Stdout: &out, Stderr: &out, Environ: environ},
+				Stdout: &out, Stderr: &out, Environ: environ,
 			})
 			if strings.Contains(out.String(), "hunter") {
 				t.Errorf("%q %q printed %.300s, want the password redacted", environ, args, &out)

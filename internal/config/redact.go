@@ -60,8 +60,8 @@ func hideCredentials(text, value string) string {
 		text = strings.ReplaceAll(text, rest[start[0]:], rest[start[0]:start[1]]+redacted)
 	}
 
-	if at := strings.LastIndex(rest, "@"); at > 0 {
-		text = strings.ReplaceAll(text, rest[:at+1], redacted+"@")
+	if credentials, _, ok := strings.CutLast(rest, "@"); ok && credentials != "" {
+		text = strings.ReplaceAll(text, credentials+"@", redacted+"@")
 	}
 	return text
 }

@@ -143,7 +143,7 @@ func (r *SymptomRegistry) findOrAddSum(now time.Time, s *Symptom) *symptomSum {
 	if s.Kind == RefusedCasts {
 		labels = append(labels, string(s.Code))
 	}
-	sum := &symptomSum{Symptom: Symptom{Kind: s.Kind, Game: s.Game, Code: s.Code}, counter: r.counters[s.Kind].WithLabelValues(labels...)}
+	sum := &symptomSum{Kind: s.Kind, Game: s.Game, Code: s.Code, counter: r.counters[s.Kind].WithLabelValues(labels...)}
 	key.event = strings.Clone(key.event)
 	r.sums[key] = sum
 	return sum

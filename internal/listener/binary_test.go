@@ -356,7 +356,7 @@ type late struct {
 func (h *late) Bye(c *Conn) { h.bye <- c }
 
 func TestBye_WaitsForReplies(t *testing.T) {
-	h := &late{collector: collector{got: make(chan uint64, 4)}, bye: make(chan *Conn, 4)}
+	h := &late{got: make(chan uint64, 4), bye: make(chan *Conn, 4)}
 	p := dial(t, start(t, h, nil))
 	p.send(helloFrame("ann"), call(1, "x"), wire.AppendBye(nil))
 	if w, ok := wire.ParseWelcome(p.frame()); !ok || w.Player != "ann" {

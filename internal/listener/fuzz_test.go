@@ -4,6 +4,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -62,10 +63,8 @@ type strict struct {
 }
 
 func (h *strict) move(from ...int) {
-	for _, f := range from {
-		if h.state == f {
-			return
-		}
+	if slices.Contains(from, h.state) {
+		return
 	}
 	panic("calls out of order")
 }

@@ -78,7 +78,7 @@ func TestLoop_FairUnderFlood(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	h := &gated{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}, at: make(chan struct{}), open: make(chan struct{})}
 	s := start(t, h, func(o *Options) {
 		o.Addr = ""
 		o.Listener = ln
@@ -128,7 +128,7 @@ func TestLoop_FairUnderFlood(t *testing.T) {
 func TestLoop_FairUnderCompressedFlood(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
-	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	h := &gated{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}, at: make(chan struct{}), open: make(chan struct{})}
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
 
 	gate := dial(t, s)
@@ -166,7 +166,7 @@ func TestLoop_FairUnderCompressedFlood(t *testing.T) {
 func TestLoop_PrioritizesPlayers(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
-	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	h := &gated{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}, at: make(chan struct{}), open: make(chan struct{})}
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
 	gate := dial(t, s)
 	small := dial(t, s)
@@ -330,7 +330,7 @@ var _ Handler = (*gated)(nil)
 func TestAfterInput_WaitsForAllSockets(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
-	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	h := &gated{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}, at: make(chan struct{}), open: make(chan struct{})}
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
 
 	gate := dial(t, s)
@@ -377,7 +377,7 @@ func TestAfterInput_WaitsForAllSockets(t *testing.T) {
 func TestLoop_ReadsHeavySendersLast(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
-	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	h := &gated{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}, at: make(chan struct{}), open: make(chan struct{})}
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
 	handledCalls := func() int {
 		h.mu.Lock()

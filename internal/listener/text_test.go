@@ -345,7 +345,7 @@ func TestWords_RepliesInOrder(t *testing.T) {
 
 // A script sends bye directly after its commands. It gets their replies, and its session does not end before that.
 func TestWords_ByeWaitsForReplies(t *testing.T) {
-	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 1)}
+	h := &leaver{got: make(chan uint64, 8), bye: make(chan struct{}, 1)}
 	p := dial(t, start(t, h, nil))
 	p.send([]byte("hello ann\ncall a: one\ncall a: two\nbye\n"))
 	p.expectLine(`+ok {"player":"ann","node":"n"}`)
@@ -367,7 +367,7 @@ func TestWords_ByeWaitsForReplies(t *testing.T) {
 
 // A client waits for a reply that never comes. The connection closes at the write deadline, and Bye is called only once.
 func TestWords_ByeTimesOut(t *testing.T) {
-	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 2)}
+	h := &leaver{got: make(chan uint64, 8), bye: make(chan struct{}, 2)}
 	s := start(t, h, nil)
 	p := dial(t, s)
 	p.send([]byte("hello ann\ncall a: one\nbye\n"))

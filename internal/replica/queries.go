@@ -143,7 +143,7 @@ func (p *partition) fetchFromFiles(from envelope.NodeID, key string, done func(f
 	var encoded []byte
 	var takePiece func(*fileAnswer)
 	takePiece = func(a *fileAnswer) {
-		found := fetched{Record: store.Record{Key: key}, isIncomplete: a != nil && a.IsIncomplete}
+		found := fetched{Key: key, isIncomplete: a != nil && a.IsIncomplete}
 		switch {
 		case a == nil:
 		case a.IsDamaged:

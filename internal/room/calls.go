@@ -220,7 +220,7 @@ func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReaso
 }
 
 func (m *member) joinNote(ref uint64, isDurable bool) outcome.Note {
-	return outcome.Note{Name: outcome.Name{Session: m.session, Ref: ref}, Phase: outcome.Joined, IsDurable: isDurable,
+	return outcome.Note{Session: m.session, Ref: ref, Phase: outcome.Joined, IsDurable: isDurable,
 		Answer: part.Reply{Set: true, Code: protocol.CodeOK, Payload: part.WithOffset(part.EmptyMap, m.joinOffset)}}
 }
 

@@ -79,7 +79,7 @@ func (rs *receipts) send(node envelope.NodeID, e *envelope.Envelope, receivers .
 	}
 	for _, m := range receivers {
 		if m.unconfirmed.account != account {
-			m.unconfirmed = unconfirmedPushes{account: account, Range: stream.Range{First: account.last}}
+			m.unconfirmed = unconfirmedPushes{account: account, First: account.last}
 			account.members = append(account.members, m)
 		}
 		m.unconfirmed.Last = account.last

@@ -120,8 +120,8 @@ func (r *roster) resetPerMessageState(call *envelope.Envelope) {
 
 // undoChanges reverts what this message changed.
 func (r *roster) undoChanges() {
-	for i := len(r.undoLog) - 1; i >= 0; i-- {
-		r.undoLog[i]()
+	for _, undo := range slices.Backward(r.undoLog) {
+		undo()
 	}
 	clear(r.undoLog)
 	r.undoLog = r.undoLog[:0]

@@ -127,7 +127,7 @@ func (r *Entity) pauseDeltas(now time.Time, account *relayAccount, behind []stri
 			continue
 		}
 		if m.isAttached && m.node == account.node {
-			m.transfer = &viewTransfer{transferPosition: transferPosition{diff: &viewDiff{current: m.view}}, member: m, sentAt: now}
+			m.transfer = &viewTransfer{diff: &viewDiff{current: m.view}, member: m, sentAt: now}
 			account.transfers = append(account.transfers, m.transfer)
 		}
 	}

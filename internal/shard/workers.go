@@ -383,8 +383,8 @@ type pooledBuffer struct{ bytes []byte }
 
 // Small messages have a pool of their own. Otherwise a few large ones would make every waiting message hold 64 KiB.
 var (
-	smallBuffers = sched.Pool{Pool: sync.Pool{New: func() any { return &pooledBuffer{bytes: make([]byte, 0, smallBufferBytes)} }}}
-	largeBuffers = sched.Pool{Pool: sync.Pool{New: func() any { return new(pooledBuffer) }}}
+	smallBuffers = sched.Pool{New: func() any { return &pooledBuffer{bytes: make([]byte, 0, smallBufferBytes)} }}
+	largeBuffers = sched.Pool{New: func() any { return new(pooledBuffer) }}
 )
 
 const smallBufferBytes = 512

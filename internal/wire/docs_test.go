@@ -65,8 +65,8 @@ func TestUpdateDocs(t *testing.T) {
 
 func updateDoc(t *testing.T, file string, shown map[string]string) {
 	doc, blocks := readDoc(t, file)
-	for i := len(blocks) - 1; i >= 0; i-- {
-		b := blocks[i]
+	for _, b := range slices.Backward(blocks) {
+
 		text := b.text
 		switch {
 		case b.kind == "frame":

@@ -84,11 +84,11 @@ func closest[V any](keys map[string]V, path string) (string, bool) {
 		if _, ok := keys[p]; ok {
 			return p, true
 		}
-		i := strings.LastIndexByte(p, '/')
-		if i < 0 {
+		parent, _, ok := strings.CutLast(p, "/")
+		if !ok {
 			return "", false
 		}
-		p = p[:i]
+		p = parent
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"strconv"
 	"strings"
@@ -257,9 +258,7 @@ func (p *play) welcome(with map[string]any) error {
 		"player": "ann", "session": "s1", "node": "n1", "resumed": false, "missed": map[string]any{}, "degraded": false, "heartbeat_ms": 15000,
 		"limits": map[string]any{"frame": 65536, "rate": 60, "burst": 120, "outstanding": 64}, "ref": 0, "addrs": []any{}, "session_ms": 60000,
 	}
-	for key, v := range with {
-		w[key] = v
-	}
+	maps.Copy(w, with)
 
 	p.limits, _ = w["limits"].(map[string]any)
 	if ref, ok := p.hello["ref"].(json.Number); ok && w["resumed"] == false {

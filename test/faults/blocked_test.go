@@ -4,6 +4,7 @@ package faults
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,10 +68,8 @@ func TestBlockedHandler_StallsOnlyItsWorker(t *testing.T) {
 	}
 
 	if _, err := w.nodes.Await(t.Context(), testkit.Deadline(10*time.Second), func(s []cluster.NodeView) error {
-		for _, o := range s[0].Owner {
-			if o == "d" {
-				return nil
-			}
+		if slices.Contains(s[0].Owner, "d") {
+			return nil
 		}
 		return fmt.Errorf("d owns nothing")
 	}, "a"); err != nil {

@@ -106,8 +106,8 @@ func (n *node) metrics() map[string]float64 {
 
 	m := map[string]float64{}
 	for l := range strings.Lines(string(b)) {
-		if i := strings.LastIndexByte(l, ' '); i > 0 && l[0] != '#' {
-			m[l[:i]], _ = strconv.ParseFloat(strings.TrimSpace(l[i:]), 64) // no test reads values that are not numbers
+		if series, value, ok := strings.CutLast(l, " "); ok && l[0] != '#' {
+			m[series], _ = strconv.ParseFloat(strings.TrimSpace(value), 64) // no test reads values that are not numbers
 		}
 	}
 	return m

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/internal/cli"
-	"gamed/internal/cli/cmdkit"
 	"gamed/internal/config"
 	"gamed/internal/show/demo"
 )
@@ -24,7 +23,7 @@ func writeCommands(p *page) error {
 		root = command
 	}
 	if cli.Run([]string{"--help"}, &cli.Env{Program: program,
-		Process: cmdkit.Process{Stdout: io.Discard, Stderr: io.Discard},
+		Stdout: io.Discard, Stderr: io.Discard,
 	}) != 0 {
 		return errors.New("gamed --help has failed")
 	}

@@ -53,7 +53,7 @@ func TestCrowd_PlaysShow(t *testing.T) {
 	host := dial(t, nodes.Process("a").Players, "host")
 	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that", "both", "neither"}, Seconds: crowdSeconds}
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, crowdQuestions), Prize: 1e6,
-		Rules: trivia.Rules{Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}}.Payload(), nil)
+		Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}.Payload(), nil)
 
 	var blocks []*bufio.Scanner
 	for i, node := range nodes.Names() {

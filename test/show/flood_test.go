@@ -104,7 +104,7 @@ func TestFlood_DoesNotStopClock(t *testing.T) {
 			host := dial(t, addr, "host")
 			ann, wasAsked := dialPlayer(t, addr, "ann")
 			question := trivia.Question{Text: "?", Choices: []string{"yes", "no", "ann's"}, Seconds: tier.Pick(3.0, 3, 10)}
-			host.call("open", trivia.Show{Questions: []trivia.Question{question}, Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+			host.call("open", trivia.Show{Questions: []trivia.Question{question}, IsManual: true}.Payload(), nil)
 			ann.call("join", nil, nil)
 
 			var hostile sync.WaitGroup

@@ -103,7 +103,7 @@ func TestIslands(t *testing.T) {
 	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that"}, Seconds: islandSeconds}
 	const prize = 100_000_007
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, islandQuestions), Prize: prize,
-		Rules: trivia.Rules{IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}}.Payload(), nil)
+		IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}.Payload(), nil)
 	finish := startIslanders(t, islands[:], islanders/3, 0)
 
 	// The sleeps set how long each fault lasts, and when in the question it starts.
@@ -422,7 +422,7 @@ func TestWinners_SurviveIslandPowerCut(t *testing.T) {
 	ann := dial(t, players(island)[0], "ann")
 	host.topic, ann.topic = lead, lead+".0"
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 2}}, Prize: 7,
-		Rules: trivia.Rules{IsManual: true, NeedsApproval: true}}.Payload(), nil)
+		IsManual: true, NeedsApproval: true}.Payload(), nil)
 	ann.call("join", nil, nil)
 	var seen struct{ Players int }
 	testkit.Await(t, "the hub to know the player", func() bool { host.call("stage", nil, &seen); return seen.Players == 1 })
@@ -479,7 +479,7 @@ func TestShow_IslandThenHubDestroyed(t *testing.T) {
 	host.topic = lead
 	question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 3}
 	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 8,
-		Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+		IsManual: true}.Payload(), nil)
 
 	for _, fan := range fans {
 		fan.call("join", nil, nil)
@@ -531,7 +531,7 @@ func TestCount_WaitsForStore(t *testing.T) {
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--data-dir=" + t.TempDir()}})
 	host := dial(t, players(nodes)[0], "host")
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 1, IsPoll: true}},
-		Pause: 2, Prize: fans, Rules: trivia.Rules{NeedsApproval: true}}.Payload(), nil)
+		Pause: 2, Prize: fans, NeedsApproval: true}.Payload(), nil)
 
 	for i := range fans {
 		dial(t, players(nodes)[0], fmt.Sprint("p", i)).call("join", nil, nil)

@@ -113,7 +113,7 @@ func TestShow_WithSilentMachines(t *testing.T) {
 	all := int64(len(fans))
 	question := trivia.Question{Text: "?", Choices: []string{"yes", "no"}, Seconds: 120}
 	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 1000 * all,
-		Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+		IsManual: true}.Payload(), nil)
 
 	answerAll := func(q int) {
 		for _, fan := range fans {

@@ -51,7 +51,7 @@ func TestSimCost_OnePlayer(t *testing.T) {
 		host := w.addPhone("host", "trivia:cost", 0)
 		question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: questionTime.Seconds()}
 		w.callAll("open", trivia.Show{Questions: []trivia.Question{question, question},
-			Rules: trivia.Rules{Kind: trivia.Points, HasPages: true, HasExport: true, IsManual: true}}, host)
+			Kind: trivia.Points, HasPages: true, HasExport: true, IsManual: true}, host)
 
 		before := w.costSoFar()
 		expect := func(what string, limit cost) {

@@ -48,7 +48,7 @@ func (w *world) addGuests(address netip.Addr, prefix, topic string, count int) (
 func quiz(questions int) trivia.Show {
 	question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 20}
 	return trivia.Show{Prize: 1000, Pause: 0.5, Questions: slices.Repeat([]trivia.Question{question}, questions),
-		Rules: trivia.Rules{Kind: trivia.Elimination, HasPages: true, HasExport: true}}
+		Kind: trivia.Elimination, HasPages: true, HasExport: true}
 }
 
 func (w *world) awaitPhase(host *phone, phase string) {

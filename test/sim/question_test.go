@@ -66,7 +66,7 @@ func forHostedShows(t *testing.T, players int, check func(s *hostedShow)) {
 				s.host = w.addPhone("host", topic, 0)
 				question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: questionTime.Seconds()}
 				w.callAll("open", trivia.Show{Questions: []trivia.Question{question, question, question},
-					Rules: trivia.Rules{Kind: trivia.Points, HasPages: true, HasExport: true, HasLobby: true, IsManual: true}}, s.host)
+					Kind: trivia.Points, HasPages: true, HasExport: true, HasLobby: true, IsManual: true}, s.host)
 				for i := range players {
 					s.phones = append(s.phones, w.addPhone(playerName(0, i), branchOf(topic, playerName(0, i)), 0))
 				}

@@ -19,7 +19,7 @@ func (s *liveShow) openRun(hasRulings bool) {
 	w := s.w
 	kind := pick(w.rnd, trivia.Points, trivia.Elimination)
 	show := trivia.Show{Prize: 1000, Pause: 0.5,
-		Rules: trivia.Rules{Kind: kind, HasPages: true, HasExport: true, IsManual: hasRulings, NeedsApproval: hasRulings}}
+		Kind: kind, HasPages: true, HasExport: true, IsManual: hasRulings, NeedsApproval: hasRulings}
 	followsPowerCut := s.record != nil && (s.record.HasPowerCut || s.record.FollowsPowerCut)
 	s.record = &check.ShowRecord{Topic: s.host.topic, HasExactTimes: true, FollowsPowerCut: followsPowerCut,
 		Show: check.Show{Prize: show.Prize, Grace: gracePeriod, HasPages: true, IsForPoints: kind == trivia.Points}}

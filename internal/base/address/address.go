@@ -25,9 +25,9 @@ func IsURL(addr string) bool { return strings.Contains(addr, ":/") }
 func Parse(addr string, useTLS bool) (Address, error) {
 	switch {
 	case !IsURL(addr) && useTLS:
-		return Address{URL: url.URL{Scheme: "tls", Host: addr}}, nil
+		return Address{Scheme: "tls", Host: addr}, nil
 	case !IsURL(addr):
-		return Address{URL: url.URL{Scheme: "tcp", Host: addr}}, nil
+		return Address{Scheme: "tcp", Host: addr}, nil
 	}
 
 	u, err := url.Parse(addr)

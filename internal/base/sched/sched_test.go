@@ -98,7 +98,7 @@ func TestSelect_IgnoresWhenDueTimerFires(t *testing.T) {
 		if firesAtOnce {
 			fire()
 		}
-		Install(lateTimer{seeded: seeded{random: rand.New(rand.NewPCG(seed, 0))}, fire: fire})
+		Install(lateTimer{random: rand.New(rand.NewPCG(seed, 0)), fire: fire})
 		return Await(nil, closed, timeout)
 	}
 

@@ -165,7 +165,7 @@ func TestJoin_KeepsVoteThroughBrokenLinks(t *testing.T) {
 		m.Step(0, ReportReceived{From: from, Report: &Report{Member: candidate, Cluster: 7}})
 		request := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(candidate)), To: new(uint64(m.member)), Term: new(uint64(5)),
 			LogTerm: new(uint64(4)), Index: new(uint64(9))}
-		for _, a := range m.Step(0, MessageReceived{From: from, Message: Message{Raft: marshal(request), Cluster: 7}}) {
+		for _, a := range m.Step(0, MessageReceived{From: from, Raft: marshal(request), Cluster: 7}) {
 			if sent, ok := a.(Send); ok {
 				response := new(raftpb.Message)
 				must(proto.Unmarshal(sent.Raft, response))

@@ -63,9 +63,9 @@ func bubble(t *testing.T, set func(*Options), test func(t *testing.T, network *s
 func (n *node) foundAfter(since time.Time) (time.Duration, string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for i := len(n.events) - 1; i >= 0; i-- {
-		if strings.HasPrefix(n.events[i], "down") {
-			return n.when[i].Sub(since), n.events[i]
+	for i, event := range slices.Backward(n.events) {
+		if strings.HasPrefix(event, "down") {
+			return n.when[i].Sub(since), event
 		}
 	}
 	return time.Hour, "never"

@@ -11,13 +11,13 @@ import (
 // TestMetrics_SeriesForEveryReason: the metrics of all reasons exist with the value zero before the reasons first occur.
 func TestMetrics_SeriesForEveryReason(t *testing.T) {
 	n := start(t, id("a", 1), nil)
-	for c := CloseReason(0); c < closeReasonCount; c++ {
+	for c := range closeReasonCount {
 		if _, ok := n.metric("links_closed_total", c.String()); !ok {
 			t.Errorf("links_closed_total has no series for %s", c)
 		}
 	}
 
-	for r := Refusal(0); r < refusalCount; r++ {
+	for r := range refusalCount {
 		for _, by := range refuserNames {
 			if _, ok := n.metric("refused_total", by, r.String()); !ok {
 				t.Errorf("refused_total has no series for %s by %s", r, by)
@@ -25,7 +25,7 @@ func TestMetrics_SeriesForEveryReason(t *testing.T) {
 		}
 	}
 
-	for d := DropReason(0); d < dropReasonCount; d++ {
+	for d := range dropReasonCount {
 		for _, lane := range laneNames {
 			if _, ok := n.metric("dropped_total", lane, d.String()); !ok {
 				t.Errorf("dropped_total has no series for %s", d)

@@ -39,7 +39,7 @@ func TestHelloReply_RoundTrip(t *testing.T) {
 		t.Errorf("parseHelloReply = %+v, %v; want the encoded welcome", got, err)
 	}
 
-	for r := Refusal(0); r < refusalCount; r++ {
+	for r := range refusalCount {
 		frame := appendRefusal(nil, r, string(make([]byte, 5000)))
 		_, err := parseHelloReply(frame[headerSize:])
 		if !isRefusal(err, r) || len(frame) > maxHello {

@@ -192,12 +192,7 @@ func (n *node) messages() []message {
 func (n *node) wasRefused(what string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, r := range n.refused {
-		if r == what {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(n.refused, what)
 }
 
 func (n *node) stateOf(peer NodeID) string {

@@ -1,6 +1,7 @@
 package deliver
 
 import (
+	"slices"
 	"time"
 
 	"gamed/internal/base/sched"
@@ -128,10 +129,10 @@ func (b *Batch) toIncoming(m *message) *Incoming {
 }
 
 func (h *senderHistory) findOutcome(messageID uint64) (*outcomeChunk, *outcome) {
-	for i := len(h.chunks) - 1; i >= 0; i-- {
-		for j := range h.chunks[i].list {
-			if o := &h.chunks[i].list[j]; o.ID == messageID {
-				return h.chunks[i], o
+	for _, chunk := range slices.Backward(h.chunks) {
+		for j := range chunk.list {
+			if o := &chunk.list[j]; o.ID == messageID {
+				return chunk, o
 			}
 		}
 	}

@@ -185,9 +185,9 @@ type Sent struct {
 func (l *parkedMessage) toSent() *Sent {
 	m := &l.Message
 	return &Sent{
-		Delivery: part.Delivery{To: m.receiverAddress(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text},
-		Topic:    m.FromTopic,
-		Terms:    m.Terms,
+		To: m.receiverAddress(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text,
+		Topic: m.FromTopic,
+		Terms: m.Terms,
 	}
 }
 

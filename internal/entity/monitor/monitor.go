@@ -84,8 +84,8 @@ func (s *Set) Len() int {
 // Watch begins to watch what e names. e is an EffectWatch or EffectWatchWorker. scope is the topic of the player part that asked for
 // it; a room's is empty.
 func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effect) {
-	w := &watch{ref: e.Ref, storedWatch: storedWatch{Scope: scope, Player: e.Address.Player, Topic: e.Address.Topic, Worker: e.Worker,
-		OnWorker: e.Kind == part.EffectWatchWorker}}
+	w := &watch{ref: e.Ref, Scope: scope, Player: e.Address.Player, Topic: e.Address.Topic, Worker: e.Worker,
+		OnWorker: e.Kind == part.EffectWatchWorker}
 	if e.Name != "" || w.OnWorker {
 		w.Node.Name = e.Name
 		if i := slices.IndexFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == e.Name }); i >= 0 && w.Worker >= 0 {
@@ -262,8 +262,8 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 
 // Requeue restores a watch whose part could not be notified. TakeDue returns it again at the time at.
 func (s *Set) Requeue(c *state.Change, scope string, d part.Down, at time.Time) {
-	w := &watch{ref: d.Monitor, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
-		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}}
+	w := &watch{ref: d.Monitor, Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
+		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}
 	w.timer.Set(at)
 	s.watches = append(s.watches, w)
 	w.writeSection(c)

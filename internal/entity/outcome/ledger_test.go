@@ -22,7 +22,7 @@ var (
 func TestFormats(t *testing.T) {
 	var c state.Change
 	putSection(&c, "player/ann", &done)
-	putSection(&c, "shop/a", &Note{Name: Name{Ref: 8}, Phase: Running, Attempt: 3})
+	putSection(&c, "shop/a", &Note{Ref: 8, Phase: Running, Attempt: 3})
 	envelopetest.Golden(t, &AskAck{}, &Ack{}, envelopetest.Bytes{Name: "notes", Encoded: c.Append(nil)})
 }
 

@@ -146,7 +146,7 @@ func (p *Pool) findTask(topic, name string) *part.Task {
 func (p *Pool) queueOf(topic, name string) *queue {
 	game, _, _ := strings.Cut(topic, ":")
 	name, isRoom := strings.CutPrefix(strings.TrimPrefix(name, "player/"), "room/")
-	id := handlers.ID{Handler: part.Handler{Kind: part.OnTask, Name: name}, Game: p.opt.Games[game].Name, IsRoom: isRoom}
+	id := handlers.ID{Kind: part.OnTask, Name: name, Game: p.opt.Games[game].Name, IsRoom: isRoom}
 	for _, q := range p.queues {
 		if q.handler.ID == id {
 			return q

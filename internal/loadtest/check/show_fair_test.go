@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/part"
 	"gamed/protocol/payload"
@@ -64,7 +63,7 @@ func showOfOne(kind string, points int64, fates ...fate) *ShowRecord {
 
 		f.own[ann]++
 		verdict := part.NewMap().Text("topic", f.r.Topic).Int("q", q).Bool("correct", isCorrect).Bool("alive", alive > 0)
-		ann.Pushes = append(ann.Pushes, Received{Push: client.Push{Offset: f.own[ann], Event: "verdict", Payload: payload.Encode(verdict)}})
+		ann.Pushes = append(ann.Pushes, Received{Offset: f.own[ann], Event: "verdict", Payload: payload.Encode(verdict)})
 	}
 
 	if alive == 0 || ann.Excused > maxExcused || kind == trivia.Points && points == 0 {

@@ -81,8 +81,8 @@ func listMounts(root string) (mounts []mount) {
 	}
 
 	if mounts == nil {
-		return []mount{{controlGroup: controlGroup{dir: "/sys/fs/cgroup"}},
-			{controlGroup: controlGroup{dir: "/sys/fs/cgroup/memory", isVersion1: true}}}
+		return []mount{{dir: "/sys/fs/cgroup"},
+			{dir: "/sys/fs/cgroup/memory", isVersion1: true}}
 	}
 	return mounts
 }

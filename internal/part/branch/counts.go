@@ -60,7 +60,7 @@ func (q sumRequest) isScan() bool { return q.tallyRequest().Kind == part.TallySc
 func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	_, isRunning := c.Entries.Get(pendingSumsTable, request.pendingSumKey())
 	saveToTable(c, pendingSumsTable, request.pendingSumKey(),
-		pendingSum{roundSum: roundSum{Request: request}, Begun: c.Clock.Now(), Asked: r.chooseFollowersForSum(c, request), IsStale: isRunning})
+		pendingSum{Request: request, Begun: c.Clock.Now(), Asked: r.chooseFollowersForSum(c, request), IsStale: isRunning})
 	switch {
 	case r.isHead() && request.OpenFor > 0: // it serves reads, such as those of a big screen, which show the countdown
 		c.OpenRound(request.Round, request.OpenFor)

@@ -44,7 +44,7 @@ func (k RoomKind) New() part.Room {
 		inner:     inner,
 		innerCaps: k.Inner.Capabilities(),
 		location:  k.Location,
-		state:     state{Followers: map[string]*peer{}, PendingCalls: map[int64]pendingIslandCall{}},
+		Followers: map[string]*peer{}, PendingCalls: map[int64]pendingIslandCall{},
 	}
 }
 
@@ -217,7 +217,7 @@ func (r *Room) withGlobalRosterAndClock(c *part.Context, handle func()) (violati
 	if !r.location.isBranch() {
 		c.Clock = leadClock{PlayClock: c.Clock, context: c}
 	}
-	audience := &Audience{Roster: roster, scope: scope{room: r}, cluster: c.Cluster}
+	audience := &Audience{Roster: roster, room: r, cluster: c.Cluster}
 	c.Roster = audience
 	c.At = now.Add(-r.Lag)
 	defer func() {

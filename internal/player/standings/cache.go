@@ -8,7 +8,6 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/part"
 )
 
 // Cache caches each room's latest standing. So a node stores and decodes it once for all its players. The zero value is empty. It is safe
@@ -44,7 +43,7 @@ func (c *Cache) Intern(now time.Time, m *membership.Standing) *entity.Standing {
 	old, isCached := c.byTopic[m.Topic]
 	standing := old.Standing
 	if isSameVersion := isCached && old.Number == m.Number && old.Room == m.Room; !isSameVersion || !bytes.Equal(old.Payload, m.Payload) {
-		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Room: m.Room, Number: m.Number,
+		standing = &entity.Standing{Payload: bytes.Clone(m.Payload), Room: m.Room, Number: m.Number,
 			Digest: membership.Digest(m.Payload), QuietAfter: m.QuietAfter}
 	}
 	isLatest := !isCached || m.Number >= old.Number

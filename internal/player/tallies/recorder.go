@@ -60,7 +60,7 @@ func (r *Recorder) Add(now time.Time, origin tally.Origin, topic, round string, 
 	if !r.set.Add(now, origin, topic, round, slot, n) {
 		return false
 	}
-	r.additions = append(r.additions, addition{roundKey: roundKey{topic: topic, round: round}, slot: slot, amount: n})
+	r.additions = append(r.additions, addition{topic: topic, round: round, slot: slot, amount: n})
 	return true
 }
 
@@ -69,7 +69,7 @@ func (r *Recorder) SetScore(now time.Time, origin tally.Origin, topic, round str
 	if !r.set.SetScore(now, origin, topic, round, s) {
 		return false
 	}
-	r.additions = append(r.additions, addition{roundKey: roundKey{topic: topic, round: round}, score: &s})
+	r.additions = append(r.additions, addition{topic: topic, round: round, score: &s})
 	return true
 }
 

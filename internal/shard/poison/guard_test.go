@@ -62,7 +62,7 @@ func dieIn(g *Guard, d death, sites ...Site) {
 }
 
 func overflowIn(build string) death {
-	return death{build: build, traceback: traceback{goroutine: 1, isOverflow: true}}
+	return death{build: build, goroutine: 1, isOverflow: true}
 }
 
 func TestOverflow_QuarantinesOneSiteAndThenTheHandler(t *testing.T) {

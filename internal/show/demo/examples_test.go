@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/cli"
-	"gamed/internal/cli/cmdkit"
 )
 
 // Every example in every --help can be pasted into a shell: its command exists and accepts its flags and arguments.
@@ -39,7 +38,7 @@ func TestExamplesInHelp(t *testing.T) {
 func TestHelp_FitsOnAScreen(t *testing.T) {
 	const maxLines, maxColumns = 36, 100
 	var help strings.Builder
-	cli.Run([]string{"--help"}, &cli.Env{Program: Program(), Process: cmdkit.Process{Stdout: &help}})
+	cli.Run([]string{"--help"}, &cli.Env{Program: Program(), Stdout: &help})
 
 	lines := strings.Split(strings.TrimSpace(help.String()), "\n")
 	if len(lines) > maxLines || slices.ContainsFunc(lines, func(line string) bool { return len(line) > maxColumns }) {

@@ -12,7 +12,6 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"gamed/internal/cli"
-	"gamed/internal/cli/cmdkit"
 	"gamed/internal/testkit"
 )
 
@@ -36,7 +35,7 @@ type terminal struct {
 func newTerminal() *terminal {
 	t := &terminal{}
 	t.Env = cli.Env{Program: Program(),
-		Process: cmdkit.Process{Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err},
+		Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err,
 	}
 	return t
 }

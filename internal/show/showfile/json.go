@@ -87,11 +87,10 @@ func (im *importer) readJSON(text string) error {
 		return fmt.Errorf("line %d: %w", lineNumberAt(text, int(offset)), err)
 	}
 
-	im.show = trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
+	im.show = trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title,
 		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay, RewardsSpeed: f.Speed,
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages || s.HasPages, HasExport: f.Export,
-		IsFlat: f.Flat, HasLobby: f.Lobby, HasFilter: f.Filter, BlockedWords: f.BlockedWords,
-	}}
+		IsFlat: f.Flat, HasLobby: f.Lobby, HasFilter: f.Filter, BlockedWords: f.BlockedWords}
 	im.show.Pace = trivia.Pace{Reading: f.Read, ClosesWhenDone: f.AutoClose, Shuffles: f.Shuffle, ShufflesChoices: f.ShuffleChoices,
 		Grace: f.Grace}
 	im.show.Style = trivia.Style{Logo: f.Logo, Color: f.Color, HidesLeaderboard: f.HideLeaderboard}

@@ -245,7 +245,7 @@ func (p *Postgres) signalAllProcesses(t testing.TB, s syscall.Signal) {
 		t.Error(err)
 	}
 
-	for _, child := range strings.Fields(string(children)) {
+	for child := range strings.FieldsSeq(string(children)) {
 		if n, err := strconv.Atoi(child); err == nil {
 			_ = kill(n, s) // it may have exited
 		}

@@ -435,7 +435,7 @@ func (d *Differ) addRowToGroup(groups []rowGroup, entryIndex int) []rowGroup {
 	})
 	if i < 0 {
 		i = len(groups) - first
-		groups = append(groups, rowGroup{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
+		groups = append(groups, rowGroup{fields: bytes.Clone(d.row.fields), count: d.row.count})
 	}
 
 	group := &groups[first+i]
