@@ -58,10 +58,19 @@ func browse(t testing.TB, s *Server, more ...string) *peer {
 	return p
 }
 
+func readWebSocketFrame(r io.Reader) (f ws.Frame, err error) {
+	if f.Header, err = ws.ReadHeader(r); err != nil {
+		return f, err
+	}
+	f.Payload = make([]byte, f.Header.Length)
+	_, err = io.ReadFull(r, f.Payload)
+	return f, err
+}
+
 // message reads the next message, which must be a single frame.
 func (p *peer) message(first byte) string {
 	p.t.Helper()
-	f, err := ws.ReadFrame(p.r)
+	f, err := readWebSocketFrame(p.r)
 	if err != nil {
 		p.t.Fatalf("read WebSocket frame: %v", err)
 	}
@@ -252,7 +261,7 @@ func TestWebSocketInPieces(t *testing.T) {
 
 	var texts, pongs []string
 	for range 3 {
-		f, err := ws.ReadFrame(p.r)
+		f, err := readWebSocketFrame(p.r)
 		if err != nil {
 			t.Fatal(err)
 		}
