@@ -47,6 +47,28 @@ func TestBranched_KeepsNoOldStates(t *testing.T) {
 	}
 }
 
+func TestBranched_AbandonsIslandWhileBranchAnswers(t *testing.T) {
+	tr := newTree(t, overIsland, crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(
+		game.On("set", func(s *string, _ *game.RoomContext, in struct{ Text string }) (game.None, error) {
+			*s = in.Text
+			return game.None{}, nil
+		}, game.Anyone))}))
+	set := func(text string) { tr.hub.Player("host").OK(tr.topic, "set", map[string]string{"text": text}) }
+	set("")
+	tr.hub.Player("ann").OK(overIsland.joined, "join", nil)
+	tr.pass(3 * time.Second)
+
+	const size = 20_000
+	tr.isCut = true
+	tr.hub.Advance(50 * time.Minute)
+	set(strings.Repeat("x", size))
+	set("")
+	tr.hub.Advance(11 * time.Minute)
+	if got := tr.storedBytes(); got > size {
+		t.Errorf("an hour after the island has left, %d bytes are stored, want less than the %d of an old state", got, size)
+	}
+}
+
 func TestBranched_KeepsNoScoresAfterTally(t *testing.T) {
 	storedWith := func(label string) int {
 		tr := newTree(t, overIsland, crowd.Branched(game.Game{Name: "x", PlayerParts: game.OutliveRoom,
@@ -134,6 +156,12 @@ func TestBranched_CorrectsMembersAfterRollback(t *testing.T) {
 	cases := map[string]func(w *gametest.World){
 		"next entry": func(w *gametest.World) { w.Player("host").OK(lead, "change", nil) },
 		"silence":    func(w *gametest.World) { w.Advance(time.Hour) },
+		"lost polls": func(w *gametest.World) {
+			w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
+			w.Advance(time.Hour + time.Minute)
+			w.Faults(nil)
+			w.Advance(time.Minute)
+		},
 	}
 	for name, wait := range cases {
 		t.Run(name, func(t *testing.T) {

@@ -11,11 +11,29 @@ import (
 // This file deletes what a room has stored for its peers, once they no longer need it. Old log entries contain old states of the game. They
 // count towards the room's memory limit, and would keep the name of an erased player in every backup.
 
-// abandonAfter is how long an island may be silent before the lead assumes that it will not return.
+// abandonAfter is how long an island may be silent before the lead assumes that it will not return. A branch is polled then.
 const abandonAfter = time.Hour
 
-func (p *peer) isAbandoned(now time.Time) bool {
-	return p.Origin != 0 && now.Sub(p.Seen) >= abandonAfter
+func (p *peer) isSilent(now time.Time) bool { return now.Sub(p.Seen) >= abandonAfter }
+
+func (p *peer) isAbandoned(now time.Time) bool { return p.Origin != 0 && p.isSilent(now) }
+
+// scheduleSilenceCheck sets the one timer of all followers to the moment at which the next island, or the next branch with members, will
+// have been silent for too long. Nothing else may wake this room.
+func (r *Room) scheduleSilenceCheck(c *part.Context) {
+	var delays []time.Duration
+	for _, p := range sched.Range(r.Followers) {
+		switch {
+		case p.isAbandoned(c.At), p.Origin == 0 && p.Members == 0:
+		case p.isSilent(c.At): // it is being polled
+			delays = append(delays, abandonAfter)
+		default:
+			delays = append(delays, abandonAfter-c.At.Sub(p.Seen))
+		}
+	}
+	if len(delays) > 0 {
+		c.After(silenceTimer, slices.Min(delays))
+	}
 }
 
 // trimEntryLog drops the chunks that all followers have read. A follower that asks for them later gets a snapshot.
@@ -36,16 +54,10 @@ func (r *Room) trimEntryLog(c *part.Context) {
 // ackIslandPositions treats the positions that the islands' bridges have polled as acknowledged. It runs once a second, and not with each
 // poll, because the slower of an island's two bridges would then cause a snapshot for each entry.
 func (r *Room) ackIslandPositions(c *part.Context) {
-	var wait time.Duration
 	for _, p := range sched.Range(r.Followers) {
-		if p.Origin == 0 || p.isAbandoned(c.At) {
-			continue
+		if p.Origin != 0 && !p.isAbandoned(c.At) {
+			p.Acked = p.Polled
 		}
-		p.Acked = p.Polled
-		wait = max(wait, abandonAfter-c.At.Sub(p.Seen))
-	}
-	if wait > 0 { // without bridges, nothing else may wake this room
-		c.After(silenceTimer, wait)
 	}
 }
 

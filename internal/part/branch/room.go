@@ -294,7 +294,7 @@ func (r *Room) OnTimer(c *part.Context, name string) {
 	case retryTimer:
 		r.scheduleRetry(c)
 	case silenceTimer:
-		r.pollBranchesWithMembers(c)
+		r.scheduleSilenceCheck(c)
 	default:
 		if !r.isClosing() {
 			r.runGameHandler(c, func() { r.inner.OnTimer(c, name) })
@@ -311,6 +311,7 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.retryOrTimeOutSums(c)
 	r.expireIslandCalls(c)
 	r.ackIslandPositions(c)
+	r.scheduleSilenceCheck(c)
 
 	switch isDelayed := !r.isLeadOfRoomTree() && r.IsStopped; {
 	case r.countSubtreeMembers(c) == r.SentMembers && !isDelayed:
@@ -326,10 +327,10 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 // at the end of each handler.
 func (r *Room) flushToPeers(c *part.Context) {
 	if r.location.isBranch() {
-		r.sendMissingChunks(c, r.location.Lead, &r.Parent)
+		r.sendBatchToPeer(c, r.location.Lead, &r.Parent)
 	} else if r.EntryLog.endPosition() != 0 {
 		for i := range r.location.Branches {
-			r.sendMissingChunks(c, r.location.branchTopic(i), r.ensureFollower(r.location.branchTopic(i)))
+			r.sendBatchToPeer(c, r.location.branchTopic(i), r.ensureFollower(r.location.branchTopic(i)))
 		}
 	}
 
@@ -445,7 +446,7 @@ func (r *Room) OnClose(c *part.Context) {
 	r.answerLongPollingBridges(c, false)
 	for i := range r.location.Branches {
 		topic := r.location.branchTopic(i)
-		r.sendMissingChunks(c, topic, r.ensureFollower(topic))
+		r.sendBatchToPeer(c, topic, r.ensureFollower(topic))
 		c.Deliver(part.Address{Topic: topic}, closedEvent, nil)
 	}
 }

@@ -18,19 +18,14 @@ import (
 // that writes a log calls the room that reads it. Between clusters, a bridge fetches batches from the writer, and passes them to the
 // reader.
 
-// sendMissingChunks sends a room of this cluster the chunks that it has not acknowledged.
-func (r *Room) sendMissingChunks(c *part.Context, topic string, p *peer) {
-	if p.Acked != r.outgoingLogForPeer(topic).endPosition() {
-		r.sendBatchToPeer(c, topic, p)
-	}
-}
-
-// sendBatchToPeer sends a room of this cluster its next batch, which may be empty. Only one call is in flight at a time.
+// sendBatchToPeer sends a room of this cluster the chunks that it is missing. Only one call is in flight at a time.
 //
 // A power cut may roll back only one of two rooms. A branch that has nothing new to report would not notice, and its parent would keep a
-// wrong number of members. So a branch learns its parent's position from each batch, as a head does from each call of a bridge.
+// wrong number of members. So a branch learns its parent's position from each batch, as a head does from each call of a bridge. Members
+// keep the parent's play clock running, so a silent branch that has some gets an empty batch.
 func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
-	if p.NextCall.After(c.At) {
+	needsPoll := p.Members > 0 && p.isSilent(c.At)
+	if p.Acked == r.outgoingLogForPeer(topic).endPosition() && !needsPoll || p.NextCall.After(c.At) {
 		return
 	}
 
@@ -41,24 +36,6 @@ func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
 	p.NextCall = c.At.Add(2 * part.AskTimeout)
 	c.Ask(part.Address{Topic: topic}, batchEvent, encode(&b), batchEvent+" "+topic)
 	c.Changed()
-}
-
-// markSeen records a sign of life of a peer in this cluster. The members of a branch keep this room's play clock running, so they are not
-// believed for ever: see pollBranchesWithMembers.
-func (p *peer) markSeen(c *part.Context) {
-	p.Seen = c.At
-	if p.Members > 0 {
-		c.After(silenceTimer, abandonAfter)
-	}
-}
-
-// pollBranchesWithMembers makes the branches that this room takes for occupied compare positions, after all have been silent.
-func (r *Room) pollBranchesWithMembers(c *part.Context) {
-	for topic, p := range sched.Range(r.Followers) {
-		if p.Origin == 0 && p.Members > 0 {
-			r.sendBatchToPeer(c, topic, p)
-		}
-	}
 }
 
 // outgoingLogForPeer returns the log that a peer reads: ReportLog for this room's parent, and EntryLog for its followers.
@@ -105,7 +82,7 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 
 	c.Changed()
 	if status != protocol.CodeUnavailable {
-		p.markSeen(c)
+		p.Seen = c.At
 	}
 	at, err := decode[logPosition](answer)
 	if status != protocol.CodeOK || err != nil {
@@ -148,7 +125,7 @@ func (r *Room) handleBatchFromPeer(c *part.Context, m *part.Message) error {
 		return err
 	}
 	if from.isBranch() {
-		defer r.ensureFollower(m.From.Topic).markSeen(c) // with the members that the batch reports
+		r.ensureFollower(m.From.Topic).Seen = c.At
 	} else if isAllAcked := r.Parent.Acked == r.ReportLog.endPosition(); isAllAcked && b.Received != nil && *b.Received != r.Parent.Acked {
 		r.SentMembers = -1
 	}
