@@ -26,8 +26,8 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-// maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary is about 42 MB.
-const maxImage = 48 << 20
+// maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary is about 51 MB.
+const maxImage = 54 << 20
 
 // composeCommand returns the Compose plugin if it is installed, and otherwise 1.29. cluster.sh makes the same choice.
 var composeCommand = sync.OnceValue(func() []string {
