@@ -62,6 +62,28 @@ func TestSimMove_EntitiesWithoutState(t *testing.T) {
 	})
 }
 
+// Players that are only watched have records without state. When a cluster continues after it has lost its majority, the survivor
+// restarts its partitions with these records, and builds no entity that would evict them.
+func TestSimLostMajority_EvictsWatchedPlayers(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.idleTimeout = time.Minute
+		w.newDrill("database")
+		var watched struct{ Players []string }
+		for i := range 60 {
+			watched.Players = append(watched.Players, playerName(0, i))
+		}
+		friend := w.addPhone("friend", swarm.Profile+":", 0)
+		w.callAll("watch", watched, friend)
+		friend.leave(true)
+		w.run(time.Second, nil)
+
+		w.do("kill 1")
+		w.do("kill 2")
+		w.endFaults()
+		w.awaitIdle(0)
+	})
+}
+
 // A task fails at once because its entity has too many. It is stopped before OnResult has run, so that must not run.
 func TestSimTask_StoppedAfterItFailed(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
