@@ -137,6 +137,24 @@ func TestBranched_ExpiresWhenLeadIsIdle(t *testing.T) {
 	}
 }
 
+// The lead polls an occupied branch every hour. That must not keep the branch of a forgotten room for ever.
+func TestBranched_BranchExpiresWhilePolled(t *testing.T) {
+	const lead, branch, week = "x:a..1", "x:a..1.0", 7 * 24 * time.Hour
+	w := gametest.New(t, crowd.Branched(game.Game{Name: "x", Room: game.RoomOf(
+		act("open", func(c *game.RoomContext) { c.ExpireAfter(4 * week) }))}))
+	w.Player("host").OK(lead, "open", nil)
+	w.Player("ann").OK(branch, "join", nil)
+
+	w.Advance(week - time.Hour)
+	if got := w.Members(branch); len(got) != 1 {
+		t.Fatalf("members in the last hour of the week = %q, want ann", got)
+	}
+	w.Advance(2 * time.Hour)
+	if got := w.Members(branch); len(got) > 0 {
+		t.Errorf("members after a week without news = %q, want none", got)
+	}
+}
+
 // rewoundRoom is a room that the call "rewind" rolls back to *earlier, as a power cut does.
 type rewoundRoom struct {
 	part.Room
