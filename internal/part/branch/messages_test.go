@@ -23,6 +23,7 @@ func TestFormats_AreStable(t *testing.T) {
 		encode(&report{Members: 1, Answer: &islandReply{2, protocol.CodeOK, b}, Message: &forwardedMessage{part.Address{}, "e", b, true, 3},
 			Sum: &roundSum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
 		encode(&chunkBatch{logPosition{1, "i", 2, nil}, 3, []chunk{{b, true}}, true, 0, nil}),
+		encode(&chunkBatch{Until: 1, Received: new(int64(0))}),
 	} {
 		if text, err := wire.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
 			t.Errorf("testdata/formats.jsonl is missing %s (%v)", text, err)

@@ -110,7 +110,8 @@ type peer struct {
 	Seen         time.Time     // when it last replied, or the bridge of its cluster last called
 }
 
-// The names of this package's own events, call tags and timers. They begin with a dot, because a game cannot use such names.
+// The names of this package's own events, call tags and timers. They begin with a dot, because a game cannot use such names. They are
+// stored and sent to nodes of other versions, so a value stays when its constant is renamed.
 const (
 	batchEvent     = ".take"
 	forwardEvent   = ".letter"
