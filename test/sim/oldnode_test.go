@@ -18,7 +18,6 @@ type addedField struct {
 // addedFields are the fields that the predecessor does not have. Delete all entries when the predecessor changes.
 var addedFields = []addedField{
 	{name: "the census's sites, unspent bytes and orphaned bytes", fromEnvelope: withoutCensusAdditions},
-	{name: "the term of the applied entry", fromReport: func(r *consensus.Report) { r.AppliedTerm = 0 }},
 }
 
 // withoutCensusAdditions leaves the fields of core's memoryReport that the predecessor has.

@@ -780,6 +780,29 @@ func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
 	}
 }
 
+// A member has missed a table, and has seen a later election than the peer that sends it. It must take the table, and stay free to vote.
+func TestLog_TakesSnapshotFromPeer(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	sender, receiver, candidate := nodes[0], nodes[1], nodes[2]
+	_, behind, err := parseLog(receiver.Machine.log.toSavedLog().encode())
+	must(err)
+	w.start("n4", "", nil)
+	w.within(5*time.Second, "a later table", func() bool { return sender.table.Term > behind.table.Term })
+
+	request := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(candidate.member)), To: new(uint64(receiver.member)),
+		Term: new(uint64(99))}
+	must(behind.stepMessage(candidate.member, marshal(request)))
+	must(behind.stepMessage(sender.member, marshal(sender.Machine.log.snapshotFor(receiver.member))))
+	behind.drainReady()
+	if got, want := behind.table.Term, sender.Machine.log.table.Term; got != want {
+		t.Errorf("the table's term = %d, want %d", got, want)
+	}
+	if lead := behind.node.BasicStatus().Lead; lead != 0 {
+		t.Errorf("the leader = %x, want none", lead)
+	}
+}
+
 // A candidate has raised the term of a node that has no table yet, and has died. A node that has missed that election sends the table.
 func TestLog_TakesFirstSnapshotFromEarlierTerm(t *testing.T) {
 	const candidate = 2
@@ -790,7 +813,9 @@ func TestLog_TakesFirstSnapshotFromEarlierTerm(t *testing.T) {
 	must(err)
 
 	request := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(candidate)), To: new(uint64(receiver)), Term: new(uint64(9))}
-	must(errors.Join(empty.stepMessage(candidate, marshal(request)), empty.stepMessage(sender, marshal(full.snapshotFor(receiver)))))
+	snapshot := full.snapshotFor(receiver)
+	snapshot.Context = nil // as from a leader
+	must(errors.Join(empty.stepMessage(candidate, marshal(request)), empty.stepMessage(sender, marshal(snapshot))))
 	if empty.drainReady(); empty.table.Term != full.table.Term {
 		t.Errorf("the table's term = %d, want %d", empty.table.Term, full.table.Term)
 	}

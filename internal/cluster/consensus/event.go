@@ -17,7 +17,7 @@ type Report struct {
 	WantedCluster shard.ClusterID `msgpack:"wants"`      // the cluster that a blank node asks to join
 	Table         uint64          `msgpack:"table"`      // the number of its last persisted table
 	Installing    uint64          `msgpack:"installing"` // the first table that its entities do not obey yet; 0: none
-	Applied       uint64          `msgpack:"applied"`    // the index of the last log entry that it has applied and persisted
+	Applied       uint64          `msgpack:"applied"`
 	Stage         shard.Stage     `msgpack:"stage"`
 	Members       int             `msgpack:"members"`  // number of members in its table
 	Imported      uint64          `msgpack:"imported"` // the import that began its cluster; a blank node reports Config.Imported
@@ -38,8 +38,6 @@ type Report struct {
 	StoreFailed  int                  `msgpack:"store_failed"` // percent of the time in which its store failed
 	SlowPeers    []health.Observation `msgpack:"slow_peers"`
 	IsOverloaded bool                 `msgpack:"overloaded,omitempty"` // it or most of its peers have no spare CPU or bandwidth
-
-	AppliedTerm uint64 `msgpack:"applied_term,omitempty"` // Raft's term of the entry Applied; 0: unknown
 }
 
 // ShortID returns the short name of a process in a Report: the upper half of its boot id.

@@ -466,7 +466,7 @@ func (m *Machine) resetToBlankNode(yieldTo shard.NodeID) {
 	m.log = nil
 	m.joining = nil
 	m.table = shard.Initial()
-	m.applied = entryID{}
+	m.applied = 0
 	m.member = shard.MemberID(m.randomID())
 	m.filled = Filled{}
 	m.mustSendHeartbeats = true

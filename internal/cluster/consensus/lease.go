@@ -295,7 +295,7 @@ func (m *Machine) isDrainComplete() bool {
 	}
 
 	return !slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
-		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied.index
+		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied
 	})
 }
 

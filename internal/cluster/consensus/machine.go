@@ -65,7 +65,7 @@ type Machine struct {
 	joining     *raftLog      // the log of a cluster that has not sent its first table yet
 	saving      *pendingSave  // nil: the log is on disk
 	table       *shard.Table  // the last table that is on disk
-	applied     entryID       // the last applied entry of the log that is on disk
+	applied     uint64        // the index of the log that is on disk
 	installedAt time.Duration // when table was installed
 	serving     *shard.Table  // the last table given to the caller
 
@@ -94,7 +94,7 @@ type pendingSave struct {
 	since    time.Duration
 	log      *raftLog
 	table    *shard.Table
-	applied  entryID
+	applied  uint64
 	messages []*raftpb.Message
 }
 
@@ -127,7 +127,7 @@ func New(cfg Config) (*Machine, error) {
 	m.member = saved.Member
 	m.log = log
 	m.table = log.table
-	m.applied = log.lastApplied()
+	m.applied = log.applied
 	return m, nil
 }
 
@@ -321,7 +321,7 @@ func (m *Machine) reconcileClusterState() {
 
 	m.processRaftReady()
 	if m.log != nil && m.saving == nil && !m.isLeaving {
-		m.learnCommitIfLeaderless()
+		m.updatePeersIfLeaderless()
 		m.adoptSurvivorsWithoutQuorum()
 		m.campaignIfLeaderless()
 		m.processRaftReady()
@@ -359,7 +359,7 @@ func (m *Machine) saveLogThenSend(messages []*raftpb.Message, isLogChanged bool)
 		return
 	}
 
-	m.saving = &pendingSave{since: m.now, log: m.log, table: m.log.table, applied: m.log.lastApplied(), messages: messages}
+	m.saving = &pendingSave{since: m.now, log: m.log, table: m.log.table, applied: m.log.applied, messages: messages}
 	if !m.cfg.HasDir {
 		Saved{}.apply(m)
 		return
@@ -424,16 +424,23 @@ func (e *electionState) backoff(member shard.MemberID) time.Duration {
 	return time.Duration(float64(base) * (1 + jitter))
 }
 
-// learnCommitIfLeaderless applies the entries that a peer knows to be committed. A change of voters takes effect on a node only when it
-// applies the entry, and Raft tells it that only through a leader. If just a learner had heard it from the last leader, the new voters
-// would wait for a majority of the old ones, while the learner reported that there is nothing to recover.
-func (m *Machine) learnCommitIfLeaderless() {
-	if m.leaderID() != 0 || m.log.node.HasReady() {
-		return
-	}
+// updatePeersAfter is longer than an election takes, because a node of gamed 0.5 takes the sender of a snapshot for its leader, and refuses
+// to vote until Raft's timer has expired.
+const updatePeersAfter = time.Second
+
+// updatePeersIfLeaderless sends what this node has applied to the members that stay behind it. A change of voters takes effect on a node
+// only when it applies the entry, and Raft passes that on only through a leader. If just a learner had heard it from the last leader, the
+// new voters would wait for a majority of the old ones, while the learner reported that there is nothing to recover.
+func (m *Machine) updatePeersIfLeaderless() {
+	isLeaderless := m.leaderID() == 0
 	for _, p := range m.linkedPeers() {
-		if r := p.report; r.Cluster == m.log.cluster && r.Member != m.member {
-			m.log.learnCommit(r.Member, entryID{index: r.Applied, term: r.AppliedTerm})
+		r := p.report
+		isBehind := r.Cluster == m.log.cluster && r.Applied < m.applied && r.Member != m.member && m.table.Member(r.Member) != nil
+		if !isLeaderless || !isBehind {
+			p.behindSince = m.now
+		} else if m.now-max(p.behindSince, p.linkedAt) >= updatePeersAfter {
+			p.behindSince = m.now
+			m.sendRaftMessages(m.log, []*raftpb.Message{m.log.snapshotFor(r.Member)})
 		}
 	}
 }
@@ -501,7 +508,7 @@ func (m *Machine) NextTickIn() time.Duration {
 func (m *Machine) Report() *Report {
 	t := m.table
 	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, WantedCluster: m.join.wantedCluster, Table: t.Term,
-		Applied: m.applied.index, AppliedTerm: m.applied.term, Stage: m.stage(),
+		Applied: m.applied, Stage: m.stage(),
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence,
 		StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.peers.SlowPeers,

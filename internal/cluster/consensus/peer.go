@@ -24,6 +24,7 @@ type peer struct {
 
 	expectedTable uint64 // the term of the table that it must persist, see isLaggingBehindTable
 	expectedSince time.Duration
+	behindSince   time.Duration // since when it has lacked entries that no leader could send it, see updatePeersIfLeaderless
 	reportedAfter time.Duration // when this node sent the last heartbeat that the peer has acked; report is newer than that
 
 	ackedSentAt time.Duration // when this node sent the last heartbeat whose ack backs its lease; 0: none

@@ -184,32 +184,14 @@ func (l *raftLog) lastIndex() uint64 {
 	return last
 }
 
-// entryID identifies a log entry. Two logs that have it are equal up to it (Raft's log matching property).
-type entryID struct{ index, term uint64 }
-
-func (l *raftLog) lastApplied() entryID {
-	term, _ := l.storage.Term(l.applied) // the applied entry is never compacted
-	return entryID{index: l.applied, term: term}
-}
-
-// learnCommit commits the log up to an entry that another member has committed, if it has that entry. Raft must have no leader, and its
-// storage all entries. The library takes a commit index only from a leader, so the member passes for one during a heartbeat.
-func (l *raftLog) learnCommit(from shard.MemberID, committed entryID) {
-	status := l.node.BasicStatus()
-	if term, err := l.storage.Term(committed.index); err != nil || term != committed.term || committed.index <= status.GetCommit() {
-		return
-	}
-
-	_ = l.node.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(from)), To: new(uint64(l.self)),
-		Term: new(status.GetTerm()), Commit: new(committed.index)}) // it fails only for local messages and responses
-	_ = l.node.ForgetLeader() // never fails
-}
+// notFromLeader is the context of a snapshot whose sender does not claim to be the leader.
+const notFromLeader = "peer"
 
 // snapshotFor returns the message with which a leader would send a member all that is applied. That is committed, so anybody may send it.
 func (l *raftLog) snapshotFor(to shard.MemberID) *raftpb.Message {
 	snapshot, _ := l.storage.Snapshot()
 	return &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(l.self)), To: new(uint64(to)),
-		Term: new(l.node.BasicStatus().GetTerm()), Snapshot: snapshot}
+		Term: new(l.node.BasicStatus().GetTerm()), Snapshot: snapshot, Context: []byte(notFromLeader)}
 }
 
 func (l *raftLog) isJointConfig() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
@@ -297,16 +279,20 @@ func (l *raftLog) stepMessage(from shard.MemberID, encoded []byte) error {
 		return ErrRolledBack
 	}
 
+	isFromPeer := m.GetType() == raftpb.MsgSnap && string(m.GetContext()) == notFromLeader
 	if m.GetType() == raftpb.MsgSnap {
 		if t, err := decodeTable(m.GetSnapshot().GetData()); err != nil || t.Cluster != l.cluster {
 			return errMalformedMessage
 		}
-		if l.table.Term == 0 && !isCurrentTerm { // the first table is committed whoever sends it, and no leader may be left to send it again
+		if (isFromPeer || l.table.Term == 0) && !isCurrentTerm { // it is committed whoever sends it, and no leader may be left to send it again
 			m.Term = new(l.node.BasicStatus().GetTerm())
 		}
 	}
 
 	_ = l.node.Step(m) // Raft rejects responses from former members
+	if isFromPeer {
+		_ = l.node.ForgetLeader() // never fails
+	}
 	return nil
 }
 
