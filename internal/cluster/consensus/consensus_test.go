@@ -132,25 +132,37 @@ func TestElection_VoterHasMissedEndOfChange(t *testing.T) {
 	}
 }
 
-// The only voter adds two more, and dies when only a learner knows that the change has ended. Until they know, the two need its vote.
+// The only voter adds two more, and fails when only a learner knows that the change has ended. Without that knowledge, the two need its vote.
 func TestElection_LearnerKnowsEndOfChange(t *testing.T) {
-	w := newWorld(t, withFiles)
-	first := w.form("")[0]
-	for _, name := range []string{"n2", "n3", "n4"} {
-		n := w.start(name, "", nil)
-		n.dropsMessage = func() bool {
-			log := n.Machine.log
-			return log != nil && log.isJointConfig() && log.lastIndex() > log.applied && log.isVoter(n.member)
-		}
+	faults := map[string]func(w *world, leader *node){
+		"killed": func(w *world, leader *node) { w.kill(leader) },
+		"stuck disk": func(w *world, leader *node) { // its links stay up
+			leader.isDiskStuck = true
+			w.within(5*time.Second, "a stuck save", leader.isLogSaveStuck)
+		},
 	}
-	knowsEnd := func(n *node) bool { return len(n.table.Voters()) == 3 && !n.Machine.log.isJointConfig() }
-	w.within(5*time.Second, "the change of voters", func() bool { return slices.ContainsFunc(w.nodes[1:], knowsEnd) })
+	for name, fail := range faults {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, withFiles)
+			first := w.form("")[0]
+			for _, name := range []string{"n2", "n3", "n4"} {
+				n := w.start(name, "", nil)
+				n.dropsMessage = func() bool {
+					log := n.Machine.log
+					return log != nil && log.isJointConfig() && log.lastIndex() > log.applied && log.isVoter(n.member)
+				}
+			}
+			knowsEnd := func(n *node) bool { return len(n.table.Voters()) == 3 && !n.Machine.log.isJointConfig() }
+			w.within(5*time.Second, "the change of voters", func() bool { return slices.ContainsFunc(w.nodes[1:], knowsEnd) })
 
-	w.kill(first)
-	for _, n := range w.nodes {
-		n.dropsMessage = nil
+			fail(w, first)
+			for _, n := range w.nodes {
+				n.dropsMessage = nil
+			}
+			leads := func(n *node) bool { return n != first && n.leaderID() == n.member }
+			w.within(5*time.Second, "a new leader", func() bool { return slices.ContainsFunc(w.nodes, leads) })
+		})
 	}
-	w.within(5*time.Second, "a new leader", func() bool { return !slices.Contains([]shard.MemberID{0, first.member}, w.nodes[0].leaderID()) })
 }
 
 func TestRecovery(t *testing.T) {

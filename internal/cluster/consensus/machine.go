@@ -274,6 +274,7 @@ func (ev MessageReceived) apply(m *Machine) {
 }
 
 func (m *Machine) handleRaftMessage(p *peer, message *Message) {
+	p.lastRaftMessage = m.now
 	log := m.findOrCreateRaftLog(message)
 	// The sender check below applies only to the current log, because a Raft message from the leader of a new cluster may arrive before that
 	// leader's Report. If two processes run on copies of one data directory, they claim the same member id, and the check accepts the messages
@@ -432,7 +433,7 @@ const updatePeersAfter = time.Second
 // only when it applies the entry, and Raft passes that on only through a leader. If just a learner had heard it from the last leader, the
 // new voters would wait for a majority of the old ones, while the learner reported that there is nothing to recover.
 func (m *Machine) updatePeersIfLeaderless() {
-	isLeaderless := m.leaderID() == 0
+	isLeaderless := !m.hasActiveLeader()
 	for _, p := range m.linkedPeers() {
 		r := p.report
 		isBehind := r.Cluster == m.log.cluster && r.Applied < m.applied && r.Member != m.member && m.table.Member(r.Member) != nil
@@ -493,6 +494,13 @@ func (m *Machine) leaderID() shard.MemberID {
 		return 0
 	}
 	return shard.MemberID(m.log.node.BasicStatus().Lead)
+}
+
+// hasActiveLeader reports whether this node leads, or has heard from its leader within an election timeout. leaderID cannot tell: Raft's
+// timer does not run on a learner.
+func (m *Machine) hasActiveLeader() bool {
+	p := m.linkedPeerOf(m.leaderID())
+	return m.leaderID() == m.member || p != nil && m.now-p.lastRaftMessage < electionTicks*raftTickInterval
 }
 
 // NextTickIn returns the maximum delay until the next Tick.

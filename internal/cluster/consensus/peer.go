@@ -19,6 +19,7 @@ type peer struct {
 	isDetour        bool
 	linkedAt        time.Duration // while it is linked: since when
 	lastContact     time.Duration // when it was last heard from
+	lastRaftMessage time.Duration // when its last Raft message came
 	listedAt        time.Duration // when this node got the first table that lists it; 0: unknown
 	report          *Report       // nil: none received over the current link
 
