@@ -132,7 +132,7 @@ func TestElection_VoterHasMissedEndOfChange(t *testing.T) {
 	}
 }
 
-// The only voter adds two more, and fails when only a learner knows that the change has ended. Without that knowledge, the two need its vote.
+// The only voter adds two more, and fails when only a learner knows that the change has ended. Until they know it, the two need its vote.
 func TestElection_LearnerKnowsEndOfChange(t *testing.T) {
 	faults := map[string]func(w *world, leader *node){
 		"killed": func(w *world, leader *node) { w.kill(leader) },
