@@ -436,7 +436,8 @@ func (m *Machine) updatePeersIfLeaderless() {
 	isLeaderless := !m.hasActiveLeader()
 	for _, p := range m.linkedPeers() {
 		r := p.report
-		isBehind := r.Cluster == m.log.cluster && r.Applied < m.applied && r.Member != m.member && m.table.Member(r.Member) != nil
+		isOtherMember := r.Cluster == m.log.cluster && r.Member != m.member && m.table.Member(r.Member) != nil
+		isBehind := isOtherMember && r.Applied < m.applied
 		if !isLeaderless || !isBehind {
 			p.behindSince = m.now
 		} else if m.now-max(p.behindSince, p.linkedAt) >= updatePeersAfter {
