@@ -17,7 +17,7 @@ type Report struct {
 	WantedCluster shard.ClusterID `msgpack:"wants"`      // the cluster that a blank node asks to join
 	Table         uint64          `msgpack:"table"`      // the number of its last persisted table
 	Installing    uint64          `msgpack:"installing"` // the first table that its entities do not obey yet; 0: none
-	Applied       uint64          `msgpack:"applied"`
+	Applied       uint64          `msgpack:"applied"`    // the index of the last log entry that it has applied and persisted
 	Stage         shard.Stage     `msgpack:"stage"`
 	Members       int             `msgpack:"members"`  // number of members in its table
 	Imported      uint64          `msgpack:"imported"` // the import that began its cluster; a blank node reports Config.Imported
