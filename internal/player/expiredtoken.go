@@ -2,6 +2,7 @@ package player
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"gamed/internal/part"
@@ -26,7 +27,7 @@ const (
 type lastPlays struct {
 	list []play
 	// isFinal means that the token has made a call after its expiry. No play is added or resumed from then on, because that call may have
-	// begun it.
+	// begun it. Only a match still adds one; see addMatchedPlays.
 	isFinal bool
 }
 
@@ -48,13 +49,14 @@ func (p *Entity) addPlaysIfExpired() {
 	}
 }
 
-// addPlays adds the plays in progress to the session's lastPlays, unless those are final.
+// addPlays adds the plays in progress to the session's lastPlays.
 func (p *Entity) addPlays(now time.Time) {
 	s := p.session
 	if s.lastPlays == nil {
 		s.lastPlays = &lastPlays{}
 	}
 	if s.lastPlays.isFinal {
+		p.addMatchedPlays(now)
 		return
 	}
 
@@ -67,6 +69,45 @@ func (p *Entity) addPlays(now time.Time) {
 		}
 	}
 }
+
+// addMatchedPlays adds the play that a match has begun, once for each match. An expired token cannot queue, so the ticket is older than the
+// expiry. The match may have taken a stake, which a player who cannot play would lose.
+func (p *Entity) addMatchedPlays(now time.Time) {
+	plays := p.session.lastPlays
+	for _, room := range p.pendingMatches() {
+		if !p.isInPlay(now, room) {
+			continue
+		}
+
+		plays.begin(room)
+		if own := gameTopicOf(room); p.isInPlay(now, own) {
+			plays.begin(own)
+		}
+		p.dirty |= dirtySession
+	}
+}
+
+// pendingMatches returns the room of the session's latest match in each game, unless lastPlays has that room. It reads them from the
+// history of the player's own stream, which is replicated, so a new owner finds them too.
+func (p *Entity) pendingMatches() (rooms []string) {
+	s := p.session
+	for _, frame := range p.ownStream.Frames() {
+		push, _ := wire.ParsePush(frame[wire.LengthSize:])
+		if string(push.Event) != matchedEvent || push.Offset <= s.startOffset {
+			continue
+		}
+
+		fields := part.Payload(push.Payload).Fields()
+		if room := fields.Text("topic"); hasID(room) {
+			rooms = slices.DeleteFunc(rooms, func(earlier string) bool { return gameTopicOf(earlier) == gameTopicOf(room) })
+			rooms = append(rooms, room)
+		}
+	}
+	return slices.DeleteFunc(rooms, func(room string) bool { return s.lastPlays.indexOf(room) >= 0 })
+}
+
+// gameTopicOf returns the topic without its id, such as "cards:".
+func gameTopicOf(topic string) string { return topic[:strings.IndexByte(topic, ':')+1] }
 
 // updatePlays records which of the session's lastPlays have ended, or have resumed.
 func updatePlays(p *Entity, w *shard.Worker) {
@@ -111,6 +152,15 @@ func (l *lastPlays) add(topic string) {
 	if oldest != nil {
 		*oldest = play{topic: topic}
 	}
+}
+
+// begin adds a play in progress, or resumes one that has ended.
+func (l *lastPlays) begin(topic string) {
+	if i := l.indexOf(topic); i >= 0 {
+		l.list[i].endedAt = 0
+		return
+	}
+	l.add(topic)
 }
 
 func (l *lastPlays) indexOf(topic string) int {
@@ -168,7 +218,9 @@ func (p *Entity) admitExpiredCall(w *shard.Worker, c *clientCall) bool {
 		plays.isFinal = true
 		p.dirty |= dirtySession
 	}
-	if plays.allows(string(c.Topic), p.deps.Clock.Of(w.Now())) && !p.queuesForMatch(c) {
+
+	continuesPlay := plays.allows(string(c.Topic), p.deps.Clock.Of(w.Now())) && !p.queuesForMatch(c)
+	if continuesPlay || p.joinsPendingMatch(c) {
 		return true
 	}
 
@@ -177,7 +229,11 @@ func (p *Entity) admitExpiredCall(w *shard.Worker, c *clientCall) bool {
 	return false
 }
 
-// queuesForMatch reports whether a call asks a matchmaker for a new game. An expired token could not join that, and might lose its stake.
+func (p *Entity) joinsPendingMatch(c *clientCall) bool {
+	return string(c.Event) == joinEvent && slices.Contains(p.pendingMatches(), string(c.Topic))
+}
+
+// queuesForMatch reports whether a call asks a matchmaker for a new game. With that, an expired token could play one match after another.
 func (p *Entity) queuesForMatch(c *clientCall) bool {
 	name, id, _ := protocol.SplitTopic(c.Topic)
 	g := p.deps.Games[string(name)]

@@ -71,7 +71,6 @@ func TestExpiredToken_CallsOnlyTopicsInPlay(t *testing.T) {
 	})
 }
 
-// The match would take a stake, and the token could not join its room.
 func TestExpiredToken_CannotQueue(t *testing.T) {
 	run(t, func(_ *testing.T, r *rig) {
 		lobbies := part.SingleKind(part.Capabilities{OpensRooms: true}, func() part.Room { return nil })
@@ -82,6 +81,110 @@ func TestExpiredToken_CannotQueue(t *testing.T) {
 
 		r.wantExpiredCall(2, "match:", "get", true)
 		r.wantExpiredCall(3, "match:", "queue", false)
+	})
+}
+
+// runMatched is run for a player whose token has expired while its ticket waited. The match "probe:a" has taken a stake from "probe:".
+func runMatched(t *testing.T, f func(r *rig, session string)) {
+	runWithClocksApart(t, func(_ *testing.T, r *rig) {
+		session := r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "probe:", "add", nil)
+		time.Sleep(tokenTTL)
+		r.setInPlay("probe:", true)
+		r.pushMatched("probe:a")
+		f(r, session)
+	})
+}
+
+func (r *rig) pushMatched(topic string) {
+	r.entity(func(w *shard.Worker, p *Entity) {
+		p.beginMessage()
+		p.pushToOwnStream(matchedEvent, part.NewMap().Text("topic", topic).Payload())
+		p.finishMessage(w)
+	})
+}
+
+// joinMatch joins a room with an expired token. It uses two refs.
+func (r *rig) joinMatch(ref uint64, session, topic string) {
+	r.t.Helper()
+	r.wantExpiredCall(ref, topic, "join", true)
+	r.joinRoom(1, ref+1, session, topic)
+}
+
+func TestExpiredToken_PlaysMatchOfEarlierTicket(t *testing.T) {
+	runMatched(t, func(r *rig, session string) {
+		r.wantExpiredCall(2, "probe:", "get", true)
+		r.joinMatch(3, session, "probe:a")
+		time.Sleep(2 * playGrace)
+		r.wantExpiredCall(5, "probe:a", "add", true)
+
+		r.setInPlay("probe:", false)
+		time.Sleep(playGrace - time.Second)
+		r.wantExpiredCall(6, "probe:a", "get", true)
+		time.Sleep(time.Second)
+		r.wantExpiredCall(7, "probe:a", "join", false)
+	})
+}
+
+func TestExpiredToken_GainsOnlyItsMatch(t *testing.T) {
+	for name, call := range map[string]func(r *rig, session string){
+		"another room":         func(r *rig, _ string) { r.wantExpiredCall(2, "probe:b", "join", false) },
+		"a call before a join": func(r *rig, _ string) { r.wantExpiredCall(2, "probe:a", "add", false) },
+		"a match without play": func(r *rig, session string) {
+			r.pushMatched("sums:a")
+			r.joinMatch(2, session, "sums:a")
+			r.wantExpiredCall(4, "sums:a", "add", false)
+		},
+		"an earlier match": func(r *rig, _ string) {
+			r.pushMatched("probe:b")
+			r.wantExpiredCall(2, "probe:a", "join", false)
+		},
+		"a play that the token begins": func(r *rig, _ string) {
+			r.wantExpiredCall(2, "probe:", "rest", true)
+			r.wantExpiredCall(3, "probe:", "play", true)
+			time.Sleep(playGrace)
+			r.wantExpiredCall(4, "probe:", "get", false)
+		},
+		"a match of an earlier session": func(r *rig, _ string) {
+			r.loginUntil(2, "", time.Now())
+			if h := r.sendExpired(2, frames{}.call(1, "probe:a", "join", nil)); h.goaway == nil {
+				r.t.Errorf("join got %+v, want GOAWAY", h.replies)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) { runMatched(t, call) })
+	}
+}
+
+// The player queues again right after a game, and reads the wallet while the ticket waits. The app reads it again during the next game.
+func TestExpiredToken_MatchResumesGamesOwnTopic(t *testing.T) {
+	run(t, func(_ *testing.T, r *rig) {
+		session := r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.call(1, 1, "probe:", "play", nil)
+		time.Sleep(tokenTTL)
+		r.setInPlay("probe:", false)
+		r.wantExpiredCall(2, "probe:", "get", true)
+
+		r.setInPlay("probe:", true)
+		r.pushMatched("probe:a")
+		r.joinMatch(3, session, "probe:a")
+		time.Sleep(2 * playGrace)
+		r.wantExpiredCall(5, "probe:", "get", true)
+	})
+}
+
+func TestExpiredToken_KeepsMatchThroughFailover(t *testing.T) {
+	runMatched(t, func(r *rig, session string) {
+		second := r.successor(r.Copy())
+		defer second.Close()
+		second.says(1, 1)
+		second.setInPlay("probe:", true)
+		second.joinMatch(2, session, "probe:a")
+		second.wantExpiredCall(4, "probe:a", "get", true)
+
+		third := second.successor(second.Copy())
+		defer third.Close()
+		third.wantExpiredCall(5, "probe:a", "get", true)
 	})
 }
 
@@ -143,10 +246,13 @@ func TestExpiredToken_IsJudgedByGateway(t *testing.T) {
 }
 
 // endPlay ends the play in "solo:" without a call of the client.
-func (r *rig) endPlay() {
+func (r *rig) endPlay() { r.setInPlay("solo:", false) }
+
+// setInPlay begins or ends a play without a call of the client.
+func (r *rig) setInPlay(topic string, isInPlay bool) {
 	r.entity(func(w *shard.Worker, p *Entity) {
 		p.beginMessage()
-		p.findPart("solo:").Player.(*probe).isInPlay = false
+		p.findPart(topic).Player.(*probe).isInPlay = isInPlay
 		p.finishMessage(w)
 	})
 }

@@ -20,7 +20,9 @@ const (
 	stateEvent = "state"
 	joinEvent  = "join"
 	leaveEvent = "leave"
-	queueEvent = "queue" // of a matchmaker
+
+	queueEvent   = "queue"   // the call to a matchmaker
+	matchedEvent = "matched" // the push that names the room of a match
 )
 
 // stateRefBase and castRefBase are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and

@@ -13,9 +13,12 @@ import (
 	"time"
 
 	"gamed"
+	"gamed/client"
 	"gamed/games"
+	"gamed/games/cards"
 	"gamed/internal/auth"
 	"gamed/internal/testkit"
+	"gamed/protocol"
 )
 
 // A token here is PLAYER,ROLE,TTL. The TTL begins at its first login, and includes the tolerated clock skew.
@@ -57,6 +60,35 @@ func TestRole_EndsWithItsToken(t *testing.T) {
 		}
 	})
 
+	t.Run("ticket", func(t *testing.T) {
+		const token = "cat,,10s"
+		matches := make(chan string, 1)
+		cat := queueForCards(t, addr, client.Options{Token: token, OnPush: func(p client.Push) {
+			var match struct{ Topic string }
+			if p.Event == "matched" && p.Payload.Decode(&match) == nil {
+				matches <- match.Topic
+			}
+		}})
+		awaitEnd(t, token)
+		queueForCards(t, addr, client.Options{Token: "dan,,1h"})
+		testkit.Await(t, "the match", func() bool { return len(matches) > 0 })
+
+		table := <-matches
+		_, err := cat.Call(t.Context(), cards.Lobby, "wallet", nil)
+		testkit.Must(t, err)
+		_, err = cat.Join(t.Context(), table)
+		testkit.Must(t, err)
+
+		_, err = cat.Call(t.Context(), table, "play", map[string]int{"card": 0, "move": -1})
+		if code, _ := client.CodeOf(err); code != protocol.CodeTooLate {
+			t.Errorf("a wrong move got %v, want the table's too_late", err)
+		}
+		_, err = cat.Call(t.Context(), "bank:", "balance", nil)
+		if code, _ := client.CodeOf(err); code != protocol.CodeExpiredToken {
+			t.Errorf("a call to another game got %v, want expired_token", err)
+		}
+	})
+
 	for _, lib := range libraries() {
 		t.Run(lib.name, func(t *testing.T) {
 			driver := lib.start(t)
@@ -88,4 +120,14 @@ func TestRole_EndsWithItsToken(t *testing.T) {
 			doAndAwait(t, player, "reply", "ok", balance...)
 		})
 	}
+}
+
+func queueForCards(t *testing.T, addr string, o client.Options) *client.Client {
+	t.Helper()
+	c, err := client.Dial(t.Context(), []string{addr}, o)
+	testkit.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	_, err = c.Call(t.Context(), cards.Lobby, "queue", map[string]int{"stake": 10})
+	testkit.Must(t, err)
+	return c
 }
