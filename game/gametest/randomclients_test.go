@@ -287,6 +287,7 @@ func (c *crowd) takeCensus() (charged int) {
 	c.evictIdle()
 
 	var census budget.Census
+	c.local.CountAbsentees(c.Now(), c.memory, func(uint16) bool { return true }, &census)
 	c.worker.EachEntity(func(key string, e shard.Entity) bool {
 		if p, isPlayer := e.(*player.Entity); isPlayer && p.HasHistoryToTrim(c.Now()) {
 			c.worker.Worker.WithEntity(key, func(shard.Entity) { p.TrimHistory(c.worker.Worker) })
@@ -367,6 +368,12 @@ func TestRandomClients_PayForRoomsThatVisitorsFill(t *testing.T) {
 	all := allEvents()
 	say := all[slices.IndexFunc(all, func(e event) bool { return e.game == "chat" && e.name == "say" })]
 	habits := []habit{{event: say, place: "an own room", content: "long", framing: "visitor", joinsFirst: true}}
+	newCrowd(t, rand.New(rand.NewPCG(tier.Seed(t), 0)), habits, 1).check(62, budget.Allowance/2)
+}
+
+// Few seeds have this habit either: each player opens a match and says BYE, and the match waits for it.
+func TestRandomClients_PayForRoomsThatTheyLeave(t *testing.T) {
+	habits := []habit{{game: "duel", name: "strike", place: "the lobby's room", content: "short", framing: "new name", joinsFirst: true}}
 	newCrowd(t, rand.New(rand.NewPCG(tier.Seed(t), 0)), habits, 1).check(62, budget.Allowance/2)
 }
 

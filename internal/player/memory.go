@@ -20,18 +20,30 @@ const smallPartBytes = 4 << 10
 // manyTopics is the number of room memberships that use up a player's budget.Allowance.
 const manyTopics = budget.Allowance / membershipBytes
 
-// touchHalfLife is the half-life of the memory charged to a player for the entities that its messages have loaded. The receiver of a
-// Deliver stays in memory for two minutes.
+// touchHalfLife is the half-life of a touchCharge. The receiver of a Deliver stays in memory for two minutes.
 const touchHalfLife = time.Minute
+
+// touchCharge is the memory that a player is charged for the entities that its messages have loaded.
+type touchCharge struct {
+	bytes    int
+	halvedAt time.Time
+}
+
+func (c *touchCharge) current(now time.Time) (bytes int) {
+	if halvings := now.Sub(c.halvedAt) / touchHalfLife; halvings > 0 {
+		c.bytes >>= halvings
+		c.halvedAt = now
+	}
+	return c.bytes
+}
 
 // footprint is what a player holds outside its own state. Most players have none.
 type footprint struct {
-	touchedBytes int
-	halvedAt     time.Time
-	vetoedUntil  time.Time // calls are rejected until then, because one has exceeded the memory budget
-	vetoedTopic  string
-	lastAddress  netip.Addr // of the last session
-	ceiling      ceiling
+	touches     touchCharge
+	vetoedUntil time.Time // calls are rejected until then, because one has exceeded the memory budget
+	vetoedTopic string
+	lastAddress netip.Addr // of the last session
+	ceiling     ceiling
 }
 
 func (p *Entity) ensureFootprint() *footprint {
@@ -46,25 +58,20 @@ func (f *footprint) currentTouchedBytes(now time.Time) int {
 	if f == nil {
 		return 0
 	}
-	if halvings := now.Sub(f.halvedAt) / touchHalfLife; halvings > 0 {
-		f.touchedBytes >>= halvings
-		f.halvedAt = now
-	}
-	return f.touchedBytes
+	return f.touches.current(now)
 }
 
 // chargeTouch records that a message of the player may bring another entity into memory.
 func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 	if p.deps.Memory.IsCounting() {
 		f := p.ensureFootprint()
-		f.touchedBytes = f.currentTouchedBytes(now) + touchBytes + payloadBytes
+		f.touches.bytes = f.touches.current(now) + touchBytes + payloadBytes
 	}
 }
 
-// rememberAddress saves the client's IP address before the session ends. Without a store, the player's state stays in memory, and must
-// still be charged to that address. So must the rooms that the player has just left.
+// rememberAddress saves the client's IP address before the session ends. The player is charged to it while it is absent.
 func (p *Entity) rememberAddress() {
-	if p.deps.Memory.IsCounting() && (p.hasCommittedGameState() || len(p.recentTopics) > fewTopics) {
+	if p.deps.Memory.IsCounting() {
 		p.ensureFootprint().lastAddress = p.session.identity.Network
 	}
 }

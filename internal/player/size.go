@@ -45,14 +45,19 @@ func (p *Entity) sectionBytes() int {
 
 // heldBytes returns approximately how much memory a node holds for the player.
 func (p *Entity) heldBytes(now time.Time) int {
-	bytes := playerBytes + p.sectionBytes() + p.bytesInOtherEntities(now)
+	bytes := playerBytes + p.sectionBytes() + p.bytesInOtherEntities(now) + p.bytesInRecentTopics(now)
 	for _, pt := range p.parts {
 		bytes += pt.LiveBytes()
 	}
 	for _, q := range p.Requests() {
 		bytes += requestBytes + len(q.Payload)
 	}
-	for _, recent := range p.recentTopics { // an empty room stays in memory for a while
+	return bytes
+}
+
+// bytesInRecentTopics returns the charge for the rooms that the player has left or tried to join. They stay in memory for a while.
+func (p *Entity) bytesInRecentTopics(now time.Time) (bytes int) {
+	for _, recent := range p.recentTopics {
 		if recent.expiresAt.After(now) {
 			bytes += membershipBytes
 		}

@@ -104,8 +104,7 @@ func (r *Entity) TrimHistory(w *shard.Worker) {
 	r.finishMessage(w)
 }
 
-// CanEvictEarly implements shard.EarlyEvicter. A vacant room does not wait for vacantRoomTTL, because its last player may be evicted
-// already, and then no address is charged for it.
+// CanEvictEarly implements shard.EarlyEvicter. A vacant room does not wait for vacantRoomTTL.
 func (r *Entity) CanEvictEarly(w *shard.Worker) bool {
 	mayBeForgotten := r.relayRetries.isEmpty() && !r.HasPanicked()
 	return r.CanEvict(w) && (r.hasLastingState() || mayBeForgotten)

@@ -8,7 +8,7 @@
 //   - Memory and delay that one hostile client can cause: TestBadClient
 //   - What one client can create: TestClient_CreationIsLimited
 //   - Small nodes in control groups: TestHostilePlayers_CrashNoNode, TestIdlePlayers_EvictedForFailover, TestStoredPlayers_NeedNoMemory
-//   - Guests who come and leave: TestGuestsWhoLeave_FillNoNode
+//   - Clients who come and leave: TestGuestsWhoLeave_FillNoNode, TestPlayersWhoLeave_PayForTheirRooms
 //   - Strangers and guests: TestSlowClient_SurvivesUnsolicitedPushes, TestGuestData_ExpiresWithLastToken
 //   - A long absence from busy rooms: TestResume_ReplaysBusyRooms
 //   - Half-open connections: TestHalfOpenClient

@@ -70,17 +70,64 @@ func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
 	}
 }
 
-// playLeavers begins with an audience that takes the node to a percentage of its limit.
-func playLeavers(t *testing.T, stops []stop, startPercent float64) (hasMetQuota bool) {
-	// The node stops the stream at 75 % of its limit, and redirects everybody at 85 %. Its measurements vary by 3 MiB whatever its size, and
-	// the newcomers take 1 MiB. So a smaller node would redirect them by chance.
-	const limitMiB, contestants, newcomers = 64, 20, 50
+// TestPlayersWhoLeave_PayForTheirRooms: players with accounts have no quota of entries. Those of one address each open a match and leave
+// at once, and the match waits for them. Their address must be limited before the node redirects everybody.
+func TestPlayersWhoLeave_PayForTheirRooms(t *testing.T) {
+	const mostPlayers, enoughRejections = 4000, 100
 	v := newVault(t, "unused")
+	n := startNodeForLeavers(t, v)
+	defer logMemory(t, []*node{n})
+	seatAudience(t, n, 0.62*(leaversLimitMiB<<20)) // so the address is limited as soon as it is large, however slow the machine
+
+	var attempts, limited atomic.Int64
+	var streams errgroup.Group
+	for range 2 { // more of them would share their matches
+		streams.Go(func() error {
+			for attempts.Load() < mostPlayers && limited.Load() < enoughRejections {
+				player := attempts.Add(1)
+				switch p, err := loginFrom(n, mobAddress, v.mintToken(fmt.Sprint("eve-", player), "")); {
+				case err == nil:
+					p.visitStops(player, []stop{{topic: "duel:", event: "find"}})
+				case strings.Contains(err.Error(), "GOAWAY"):
+					limited.Add(1)
+					sleep(t.Context(), 20*time.Millisecond)
+				default:
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	testkit.Must(t, streams.Wait())
+	if limited.Load() < enoughRejections {
+		t.Errorf("%d of %d logins were rejected, want the address limited", limited.Load(), attempts.Load())
+	}
+
+	p, err := loginFrom(n, &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}, v.mintToken("ann", ""))
+	if err != nil {
+		t.Fatalf("a player of another address: %v", err)
+	}
+	p.leave()
+}
+
+// A node stops a stream of guests at 75 % of its limit, and redirects everybody at 85 %. Its measurements vary by 3 MiB whatever its size,
+// and the newcomers take 1 MiB. So a smaller node would redirect them by chance.
+const leaversLimitMiB = 64
+
+func startNodeForLeavers(t *testing.T, v *vault) *node {
 	cmd := exec.Command(testkit.Gamed(t))
-	cmd.Env = append(os.Environ(), fmt.Sprintf("GOMEMLIMIT=%dMiB", limitMiB))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("GOMEMLIMIT=%dMiB", leaversLimitMiB))
 	n := startAs(t, cmd, "--auth", "jwt", "--auth-key-file", v.file("sign.json"), "--guests", "--guests-per-address", "off",
 		"--data-dir", t.TempDir())
 	n.forgiven = true // a busy machine makes the store slow
+	return n
+}
+
+// playLeavers begins with an audience that takes the node to a percentage of its limit.
+func playLeavers(t *testing.T, stops []stop, startPercent float64) (hasMetQuota bool) {
+	const contestants, newcomers = 20, 50
+	v := newVault(t, "unused")
+	n := startNodeForLeavers(t, v)
 	defer logMemory(t, []*node{n})
 
 	host, err := client.Dial(t.Context(), []string{n.Players}, client.Options{Token: v.mintToken("host", "host")})
@@ -88,7 +135,7 @@ func playLeavers(t *testing.T, stops []stop, startPercent float64) (hasMetQuota 
 	defer host.Close()
 	prepareShows(t, n, host, v.mintToken("feed", "feed"), contestants)
 
-	seatAudience(t, n, startPercent/100*(limitMiB<<20))
+	seatAudience(t, n, startPercent/100*(leaversLimitMiB<<20))
 
 	guests, hasMetQuota := streamLeavers(t, n, stops)
 	t.Logf("%d guests have come and gone", guests)
@@ -228,14 +275,17 @@ func loginNewGuest(n *node, from *net.TCPAddr) (*peer, error) {
 	if err := json.NewDecoder(response.Body).Decode(&guest); err != nil {
 		return nil, fmt.Errorf("POST /guest returned %s: %w", response.Status, err)
 	}
+	return loginFrom(n, from, guest.Token)
+}
 
+func loginFrom(n *node, from *net.TCPAddr, token string) (*peer, error) {
 	c, err := (&net.Dialer{LocalAddr: from, Timeout: patience}).Dial("tcp", n.Players)
 	if err != nil {
 		return nil, err
 	}
 	_ = c.SetDeadline(time.Now().Add(2 * patience))
 	p := wrapPeer(c.(stream))
-	_, _ = p.Write(helloWith(guest.Token, "")) // if it fails, so does the read
+	_, _ = p.Write(helloWith(token, "")) // if it fails, so does the read
 	if _, err := p.next(wire.KindWelcome); err != nil {
 		_ = p.Close()
 		return nil, err

@@ -93,6 +93,15 @@ var mutants = []mutant{
 		tests:   "TestCeiling_HistoryGoesFirst",
 	},
 	{
+		name:    "absentee-pays-for-no-room",
+		promise: "cannot exhaust a node",
+		file:    "internal/player/player.go",
+		old:     "p.recordAbsence(w.Now())",
+		new:     "",
+		folder:  "game/gametest",
+		tests:   "TestRandomClients_PayForRoomsThatTheyLeave",
+	},
+	{
 		name:    "no-address-is-limited",
 		promise: "cannot exhaust a node",
 		file:    "internal/base/budget/census.go",

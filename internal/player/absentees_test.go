@@ -1,0 +1,78 @@
+package player
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"gamed/internal/base/budget"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// runEvicted is run for a player who has called a room without joining it, has left, and has been evicted.
+func runEvicted(t *testing.T, f func(t *testing.T, r *rig)) {
+	runFrom(t, ordinaryAddress, "", func(t *testing.T, r *rig, _ string) {
+		r.entity(func(w *shard.Worker, p *Entity) { p.chargeTouch(w.Now(), 0) })
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		r.entity(func(w *shard.Worker, _ *Entity) { w.Evict() })
+		f(t, r)
+	})
+}
+
+// wantAbsenteeCharge takes a census after the rooms have reported inRooms bytes for the player.
+func (r *rig) wantAbsenteeCharge(inRooms int, isOwned bool, want int64) {
+	r.t.Helper()
+	var ofRooms, census budget.Census
+	ofRooms.AddRoomShare("ann", inRooms)
+	r.deps.Memory.SetCensus(&ofRooms)
+	synctest.Wait() // the worker is idle
+	r.local.CountAbsentees(time.Now(), r.deps.Memory, func(uint16) bool { return isOwned }, &census)
+
+	var got int64
+	for _, address := range r.deps.Memory.SetCensus(&census).Addresses {
+		if address.Name == ordinaryAddress.String() {
+			got = address.Bytes
+		}
+	}
+	if got != want {
+		r.t.Errorf("the address is charged %d bytes, want %d", got, want)
+	}
+}
+
+func TestAbsentee_IsChargedWhileRoomsHoldMemory(t *testing.T) {
+	runEvicted(t, func(_ *testing.T, r *rig) {
+		r.wantAbsenteeCharge(0, true, touchBytes)
+		time.Sleep(time.Hour)
+		r.wantAbsenteeCharge(1<<20, true, 1<<20)
+		r.wantAbsenteeCharge(0, true, 0)
+		r.wantAbsenteeCharge(1<<20, true, 0) // the record is gone
+	})
+}
+
+func TestAbsentee_IsForgottenWithItsPartition(t *testing.T) {
+	runEvicted(t, func(_ *testing.T, r *rig) { r.wantAbsenteeCharge(1<<20, false, 0) })
+}
+
+func TestAbsentee_TakesItsChargeBack(t *testing.T) {
+	runEvicted(t, func(t *testing.T, r *rig) {
+		r.hello(2, "")
+		r.wantAbsenteeCharge(0, true, 0)
+		r.entity(func(w *shard.Worker, p *Entity) {
+			if got := p.bytesInOtherEntities(w.Now()); got != touchBytes {
+				t.Errorf("the player is charged %d bytes, want %d", got, touchBytes)
+			}
+		})
+	})
+}
+
+func TestAbsentees_AreBounded(t *testing.T) {
+	var all absentees
+	for i := range maxAbsentees + 1 {
+		all.add(fmt.Sprint("player/eve-", i), absentee{})
+	}
+	if len(all.byKey) != maxAbsentees {
+		t.Errorf("there are %d records, want %d", len(all.byKey), maxAbsentees)
+	}
+}
