@@ -73,9 +73,10 @@ func (p *Entity) addPlays(now time.Time) {
 // addMatchedPlays adds the play that a match has begun, once for each match. An expired token cannot queue, so the ticket is older than the
 // expiry. The match may have taken a stake, which a player who cannot play would lose.
 func (p *Entity) addMatchedPlays(now time.Time) {
-	plays := p.session.lastPlays
-	for _, room := range p.pendingMatches() {
-		if !p.isInPlay(now, room) {
+	s := p.session
+	plays := s.lastPlays
+	for _, room := range s.matches {
+		if !s.isPendingMatch(room) || !p.isInPlay(now, room) {
 			continue
 		}
 
@@ -87,23 +88,35 @@ func (p *Entity) addMatchedPlays(now time.Time) {
 	}
 }
 
-// pendingMatches returns the room of the session's latest match in each game, unless lastPlays has that room. It reads them from the
-// history of the player's own stream, which is replicated, so a new owner finds them too.
-func (p *Entity) pendingMatches() (rooms []string) {
+// recordMatch takes the payload of a "matched" push. Its room replaces the session's earlier match in the same game.
+func (p *Entity) recordMatch(push part.Payload) {
+	fields := push.Fields()
+	room := fields.Text("topic")
+	name, id, isValid := protocol.SplitTopic(room)
 	s := p.session
-	for _, frame := range p.ownStream.Frames() {
-		push, _ := wire.ParsePush(frame[wire.LengthSize:])
-		if string(push.Event) != matchedEvent || push.Offset <= s.startOffset {
-			continue
-		}
+	if s == nil || !isValid || id == "" || p.deps.Games[name] == nil {
+		return
+	}
 
-		fields := part.Payload(push.Payload).Fields()
-		if room := fields.Text("topic"); hasID(room) {
-			rooms = slices.DeleteFunc(rooms, func(earlier string) bool { return gameTopicOf(earlier) == gameTopicOf(room) })
-			rooms = append(rooms, room)
+	s.matches = slices.DeleteFunc(s.matches, func(earlier string) bool { return gameTopicOf(earlier) == gameTopicOf(room) })
+	s.matches = append(s.matches, strings.Clone(room))
+}
+
+// recordMatchesOfHistory runs at a restore. It finds the matches that an owner of 0.5.0 has pushed, because that records none.
+func (p *Entity) recordMatchesOfHistory() {
+	if p.session == nil {
+		return
+	}
+	for _, frame := range p.ownStream.Frames() {
+		if push, _ := wire.ParsePush(frame[wire.LengthSize:]); string(push.Event) == matchedEvent && push.Offset > p.session.startOffset {
+			p.recordMatch(push.Payload)
 		}
 	}
-	return slices.DeleteFunc(rooms, func(room string) bool { return s.lastPlays.indexOf(room) >= 0 })
+}
+
+// isPendingMatch reports whether topic is one of the session's matches, and its play has not been added to lastPlays yet.
+func (s *session) isPendingMatch(topic string) bool {
+	return slices.Contains(s.matches, topic) && s.lastPlays.indexOf(topic) < 0
 }
 
 // gameTopicOf returns the topic without its id, such as "cards:".
@@ -230,7 +243,7 @@ func (p *Entity) admitExpiredCall(w *shard.Worker, c *clientCall) bool {
 }
 
 func (p *Entity) joinsPendingMatch(c *clientCall) bool {
-	return string(c.Event) == joinEvent && slices.Contains(p.pendingMatches(), string(c.Topic))
+	return string(c.Event) == joinEvent && p.session.isPendingMatch(string(c.Topic))
 }
 
 // queuesForMatch reports whether a call asks a matchmaker for a new game. With that, an expired token could play one match after another.

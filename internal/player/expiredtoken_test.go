@@ -126,6 +126,38 @@ func TestExpiredToken_PlaysMatchOfEarlierTicket(t *testing.T) {
 	})
 }
 
+func TestExpiredToken_KeepsMatchBehindLaterPushes(t *testing.T) {
+	runMatched(t, func(r *rig, session string) {
+		r.pushMatched("sums:a")
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.beginMessage()
+			for range 1000 { // more than the history holds
+				p.pushToOwnStream("news", nil)
+			}
+			p.finishMessage(w)
+		})
+		second := r.successor(r.Copy())
+		defer second.Close()
+		second.says(1, 1002)
+		second.joinMatch(2, session, "probe:a")
+	})
+}
+
+func TestExpiredToken_PlaysMatchThatPredecessorPushed(t *testing.T) {
+	runMatched(t, func(r *rig, session string) {
+		r.entity(func(w *shard.Worker, p *Entity) { // 0.5.0 writes no matches
+			p.beginMessage()
+			p.session.matches = nil
+			p.dirty |= dirtySession
+			p.finishMessage(w)
+		})
+		second := r.successor(r.Copy())
+		defer second.Close()
+		second.says(1, 1)
+		second.joinMatch(2, session, "probe:a")
+	})
+}
+
 func TestExpiredToken_GainsOnlyItsMatch(t *testing.T) {
 	for name, call := range map[string]func(r *rig, session string){
 		"another room":         func(r *rig, _ string) { r.wantExpiredCall(2, "probe:b", "join", false) },

@@ -30,9 +30,11 @@ func TestFormats(t *testing.T) {
 	recorder.Record(&sections, &p.contributions)
 	withAge := session{id: "session", conn: 5, openedAtMS: 7}
 	displaced := session{id: "session", lostConn: 5, isDisplaced: true, openedAtMS: 7}
+	matched := session{id: "session", conn: 5, openedAtMS: 7, matches: []string{"cards:a"}}
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "session whose gateway was declared dead", Encoded: displaced.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "session with the age of its socket", Encoded: withAge.appendEncoded(nil)},
+		envelopetest.Bytes{Name: "session with a match", Encoded: matched.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
 		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&accounts.State{Link: accounts.Alias, Peer: "guest-a", IsClaimed: true,
 			Erasure: accounts.Erased, ErasedAt: 1, ErasureID: 2, FormerAccount: "bob", Ban: accounts.Ban{Reason: "spam", Until: 3}})})

@@ -23,7 +23,13 @@ import (
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 	p.jumpAfterStart()
 	p.MarkDependent(entity.OwnStream)
-	p.local.Scratch = wire.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
+	payload = entity.ToMsgpack(payload)
+	if event == matchedEvent {
+		p.recordMatch(payload)
+		p.dirty |= dirtySession
+	}
+
+	p.local.Scratch = wire.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, payload)
 	frame := bytes.Clone(p.local.Scratch) // the history retains it, so it must have no spare capacity
 	p.ownStream.Push(&p.local.Change, frame)
 	if s := p.session; s != nil && s.canTakePushes() {

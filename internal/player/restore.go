@@ -27,6 +27,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	p.hasLoggedIn = sections[state.LoggedInSection] != nil
 	hasReusedOffsets := p.restoreSession(now, sections)
+	p.recordMatchesOfHistory()
 	p.restoreParts(sections)
 	p.loadBindings(sections)
 

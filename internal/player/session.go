@@ -64,6 +64,7 @@ type session struct {
 	topics           []string
 	spectating       []string // the topics in which the player is a spectator
 	rejoining        []string // topics whose rooms have lost this member. Each WELCOME names them, and joins them in the client's name
+	matches          []string // the room of the latest "matched" push in each game; an expired token may still join it
 	closedRooms      closedRooms
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase

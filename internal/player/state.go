@@ -202,7 +202,8 @@ func (s *session) appendEncoded(b []byte) []byte {
 	// Each of the remaining values is omitted if it and all later ones are zero.
 	isDisplaced := s.isDisplaced && s.conn == 0
 	needsPlays := s.lastPlays.hasReplicatedState()
-	needsOpenedAt := s.openedAtMS != 0 || needsPlays || s.lostConn != 0
+	needsLostConn := s.lostConn != 0 || len(s.matches) > 0
+	needsOpenedAt := s.openedAtMS != 0 || needsPlays || needsLostConn
 	needsDisplaced := isDisplaced || needsOpenedAt
 	needsClaims := s.identity.Claims != "" || needsDisplaced
 	needsSpectating := len(s.spectating) > 0 || needsClaims
@@ -228,8 +229,11 @@ func (s *session) appendEncoded(b []byte) []byte {
 	if needsPlays {
 		b = s.lastPlays.appendEncoded(b)
 	}
-	if s.lostConn != 0 { // in an array, because 0.5.0 would take a number for a detach point
+	if needsLostConn { // in an array, because 0.5.0 would take a number for a detach point
 		b = wire.AppendUint(wire.AppendArray(b, 1), s.lostConn)
+	}
+	if len(s.matches) > 0 {
+		b = appendTopics(b, s.matches)
 	}
 	return b
 }
@@ -297,6 +301,9 @@ func parseSession(b []byte) (s *session, detachPoint *uint64, good bool) {
 	s.lastPlays = readLastPlays(&c)
 	if _, isPresent := c.Array(); isPresent {
 		s.lostConn, _ = c.Uint()
+	}
+	for left, _ := c.Array(); left > 0 && good; left-- {
+		s.matches = append(s.matches, text())
 	}
 	return s, detachPoint, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
