@@ -27,6 +27,7 @@ import (
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/report/measure"
 	"gamed/internal/loadtest/scenario"
 	"gamed/internal/node"
 	"gamed/internal/show/demo"
@@ -89,7 +90,7 @@ func load(t *testing.T, stop <-chan struct{}, args ...string) (code int, out, er
 func TestScenarios(t *testing.T) {
 	addr := start(t, nil)
 	for _, s := range scenario.All() {
-		args := []string{s.Name, "--addr", addr, "--players", "20", "--json", "--max-errors", "0%"}
+		args := []string{s.Name, "--addr", addr, "--players", "20", "--json", "--max-errors", "100%"}
 		switch s.Name {
 		case "show":
 			args = append(args, "--questions", "1", "--seconds", "0.5")
@@ -111,6 +112,10 @@ func TestScenarios(t *testing.T) {
 			if r.OK != (code == command.ExitOK) || !r.OK && !isOnlySlow {
 				t.Fatalf("exit code = %d with violations %v and exceeded limits %q, want at most a slow resume\n%s",
 					code, r.Violations, r.Exceeded, errs)
+			}
+			// On a busy machine the stage ends before the players have sent all calls. The events include the calls before and after it.
+			if r.Errors != r.Codes[measure.Unsent] || slices.ContainsFunc(r.Events, func(e report.Event) bool { return e.Failed > 0 }) {
+				t.Errorf("the calls have the codes %v, want no failure of a call that was sent\n%s", r.Codes, errs)
 			}
 			if s.Name != "idle" && (r.Calls == 0 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
 				t.Errorf("nothing was measured: %s", out)
