@@ -122,7 +122,7 @@ func (c *Core) startMemorySweep(keeper *memoryKeeper, level budget.Level) {
 			c.evictedEarly.Add(float64(w.EvictEarly(idleLimit)))
 		}
 		census := trimAndCountEntities(w, level)
-		w.Local.(*workerState).player.CountAbsentees(w.Now(), c.opt.Memory, c.Router.Owns, census)
+		w.Local.(*workerState).player.CountEvicted(w.Now(), c.opt.Memory, c.Router.Owns, census)
 
 		sweep.mu.Lock()
 		defer sweep.mu.Unlock()

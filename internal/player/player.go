@@ -51,7 +51,7 @@ type Local struct {
 	Subscribers *standings.Subscribers[follower]
 	Tallies     *tally.Set
 	Recorder    *tallies.Recorder
-	absentees   absentees
+	evicted     evictedPlayers
 
 	out          output
 	partServices partServices
@@ -347,7 +347,7 @@ func (p *Entity) hasLastingState() bool {
 
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {
-	p.recordAbsence(w.Now())
+	p.keepCharge(w.Now())
 	p.local.Recorder.Evict(w.Now(), contributor{p}, p.hasLastingState())
 	p.Evict(w, p.hasLastingState(), standings.FollowedTopics(follower{p})...)
 	p.local.Subscribers.RemoveAll(follower{p})

@@ -152,7 +152,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		}
 		p.session = s
 		p.deps.Metrics.sessions.Add(1)
-		p.endAbsence()
+		p.takeChargeBack()
 	}
 
 	wasText := s.isText

@@ -93,10 +93,10 @@ var mutants = []mutant{
 		tests:   "TestCeiling_HistoryGoesFirst",
 	},
 	{
-		name:    "absentee-pays-for-no-room",
+		name:    "evicted-player-pays-for-no-room",
 		promise: "cannot exhaust a node",
 		file:    "internal/player/player.go",
-		old:     "p.recordAbsence(w.Now())",
+		old:     "p.keepCharge(w.Now())",
 		new:     "",
 		folder:  "game/gametest",
 		tests:   "TestRandomClients_PayForRoomsThatTheyLeave",

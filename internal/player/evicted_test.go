@@ -21,14 +21,14 @@ func runEvicted(t *testing.T, f func(t *testing.T, r *rig)) {
 	})
 }
 
-// wantAbsenteeCharge takes a census after the rooms have reported inRooms bytes for the player.
-func (r *rig) wantAbsenteeCharge(inRooms int, isOwned bool, want int64) {
+// wantEvictedCharge takes a census after the rooms have reported inRooms bytes for the player.
+func (r *rig) wantEvictedCharge(inRooms int, isOwned bool, want int64) {
 	r.t.Helper()
 	var ofRooms, census budget.Census
 	ofRooms.AddRoomShare("ann", inRooms)
 	r.deps.Memory.SetCensus(&ofRooms)
 	synctest.Wait() // the worker is idle
-	r.local.CountAbsentees(time.Now(), r.deps.Memory, func(uint16) bool { return isOwned }, &census)
+	r.local.CountEvicted(time.Now(), r.deps.Memory, func(uint16) bool { return isOwned }, &census)
 
 	var got int64
 	for _, address := range r.deps.Memory.SetCensus(&census).Addresses {
@@ -41,24 +41,24 @@ func (r *rig) wantAbsenteeCharge(inRooms int, isOwned bool, want int64) {
 	}
 }
 
-func TestAbsentee_IsChargedWhileRoomsHoldMemory(t *testing.T) {
+func TestEvictedPlayer_IsChargedWhileRoomsHoldMemory(t *testing.T) {
 	runEvicted(t, func(_ *testing.T, r *rig) {
-		r.wantAbsenteeCharge(0, true, touchBytes)
+		r.wantEvictedCharge(0, true, touchBytes)
 		time.Sleep(time.Hour)
-		r.wantAbsenteeCharge(1<<20, true, 1<<20)
-		r.wantAbsenteeCharge(0, true, 0)
-		r.wantAbsenteeCharge(1<<20, true, 0) // the record is gone
+		r.wantEvictedCharge(1<<20, true, 1<<20)
+		r.wantEvictedCharge(0, true, 0)
+		r.wantEvictedCharge(1<<20, true, 0) // the record is gone
 	})
 }
 
-func TestAbsentee_IsForgottenWithItsPartition(t *testing.T) {
-	runEvicted(t, func(_ *testing.T, r *rig) { r.wantAbsenteeCharge(1<<20, false, 0) })
+func TestEvictedPlayer_IsForgottenWithItsPartition(t *testing.T) {
+	runEvicted(t, func(_ *testing.T, r *rig) { r.wantEvictedCharge(1<<20, false, 0) })
 }
 
-func TestAbsentee_TakesItsChargeBack(t *testing.T) {
+func TestEvictedPlayer_TakesItsChargeBack(t *testing.T) {
 	runEvicted(t, func(t *testing.T, r *rig) {
 		r.hello(2, "")
-		r.wantAbsenteeCharge(0, true, 0)
+		r.wantEvictedCharge(0, true, 0)
 		r.entity(func(w *shard.Worker, p *Entity) {
 			if got := p.bytesInOtherEntities(w.Now()); got != touchBytes {
 				t.Errorf("the player is charged %d bytes, want %d", got, touchBytes)
@@ -67,12 +67,12 @@ func TestAbsentee_TakesItsChargeBack(t *testing.T) {
 	})
 }
 
-func TestAbsentees_AreBounded(t *testing.T) {
-	var all absentees
-	for i := range maxAbsentees + 1 {
-		all.add(fmt.Sprint("player/eve-", i), absentee{})
+func TestEvictedPlayers_AreBounded(t *testing.T) {
+	var all evictedPlayers
+	for i := range maxEvictedPlayers + 1 {
+		all.add(fmt.Sprint("player/eve-", i), evictedPlayer{})
 	}
-	if len(all.byKey) != maxAbsentees {
-		t.Errorf("there are %d records, want %d", len(all.byKey), maxAbsentees)
+	if len(all.byKey) != maxEvictedPlayers {
+		t.Errorf("there are %d records, want %d", len(all.byKey), maxEvictedPlayers)
 	}
 }
