@@ -93,8 +93,9 @@ func (p *Entity) recordMatch(push part.Payload) {
 	fields := push.Fields()
 	room := fields.Text("topic")
 	name, id, isValid := protocol.SplitTopic(room)
+	isRoomOfKnownGame := isValid && id != "" && p.deps.Games[name] != nil // this bounds the list, and each of its topics
 	s := p.session
-	if s == nil || !isValid || id == "" || p.deps.Games[name] == nil {
+	if s == nil || !isRoomOfKnownGame {
 		return
 	}
 

@@ -2,6 +2,8 @@ package player
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -140,6 +142,20 @@ func TestExpiredToken_KeepsMatchBehindLaterPushes(t *testing.T) {
 		defer second.Close()
 		second.says(1, 1002)
 		second.joinMatch(2, session, "probe:a")
+	})
+}
+
+// Any game can push an event with the name of a match.
+func TestExpiredToken_RecordsOnlyRoomsOfKnownGames(t *testing.T) {
+	runMatched(t, func(r *rig, _ string) {
+		for _, topic := range []string{"", "probe", "probe:", "probe:a b", "probe:" + strings.Repeat("a", protocol.MaxID+1), "unknown:a"} {
+			r.pushMatched(topic)
+			r.entity(func(_ *shard.Worker, p *Entity) {
+				if want := []string{"probe:a"}; !slices.Equal(p.session.matches, want) {
+					r.t.Errorf("after a match in %q, the matches are %q, want %q", topic, p.session.matches, want)
+				}
+			})
+		}
 	})
 }
 
