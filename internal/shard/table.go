@@ -334,12 +334,14 @@ func (t *Table) UnderReplicated() (short PartitionSet) {
 // IsFullyReplicated reports whether no partition is under-replicated.
 func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
+// HasTooFewNodes reports whether fewer nodes are up than an owner and its copies need. A single node is not a cluster yet.
+func (t *Table) HasTooFewNodes() bool { return len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies }
+
 // IsDegraded reports whether a member is missing or unhealthy, the cluster has too few nodes for its copies, or a removed owner or copy is
-// not replaced yet. A single node is not a cluster yet, and a join alone degrades nothing.
+// not replaced yet. A join alone degrades nothing.
 func (t *Table) IsDegraded() bool {
-	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
 	hasAiling := slices.ContainsFunc(t.Members, func(m Member) bool { return m.IsAiling })
-	if len(t.Missing) > 0 || hasTooFewNodes || hasAiling {
+	if len(t.Missing) > 0 || t.HasTooFewNodes() || hasAiling {
 		return true
 	}
 

@@ -391,12 +391,17 @@ func (s *Service) degradedReasons() (why []string) {
 		why = append(why, fmt.Sprintf("durable calls wait for a second disk in %d of %d partitions", lone, shard.Partitions))
 	}
 	if len(why) == 0 && s.core.IsDegraded() {
-		why = append(why, tooFewNodes)
-		if !t.IsDegraded() {
-			why[0] = "some copies have not caught up yet"
-		}
+		why = append(why, whyCopiesAreMissing(t))
 	}
 	return why
+}
+
+// whyCopiesAreMissing explains a degraded cluster whose members are all up and healthy.
+func whyCopiesAreMissing(t *shard.Table) string {
+	if t.HasTooFewNodes() {
+		return tooFewNodes
+	}
+	return "some copies have not caught up yet"
 }
 
 // countLonePartitions counts the partitions of the whole cluster that have an owner, but too few holders for a durable change.
