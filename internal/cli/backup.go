@@ -110,8 +110,8 @@ func printBackup(out io.Writer, s archive.Summary) error {
 		total = total + s.Entities[kind]
 	}
 
-	fmt.Fprintf(out, "✓ %d records of cluster %s, from %s, written by gamed %s\nsha256 %s\n",
-		total, cmdkit.Printable(s.Cluster), s.Time.Format(time.RFC3339), cmdkit.Printable(s.Version), s.SHA256)
+	fmt.Fprintf(out, "✓ %s of cluster %s, from %s, written by gamed %s\nsha256 %s\n", admin.Plural(total, "record"),
+		cmdkit.Printable(s.Cluster), s.Time.Format(time.RFC3339), cmdkit.Printable(s.Version), s.SHA256)
 	cmdkit.PrintColumns(out, "KIND\tRECORDS", rows)
 	for _, key := range s.Damaged {
 		fmt.Fprintf(out, "✗ %s was damaged in the store, and is missing\n", cmdkit.Printable(key))

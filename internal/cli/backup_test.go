@@ -201,7 +201,7 @@ func TestRestore_RejectsPartialBackup(t *testing.T) {
 	n, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
 	n.login(t, "ann").bank("deposit", "", 5)
 	n.ask(t, cmdkit.ExitOK, "backup", file)
-	if got := expect(t, cmdkit.ExitOK, "backup", "--check", file); !strings.Contains(got, "1 records of cluster "+n.cfg.Cluster) {
+	if got := expect(t, cmdkit.ExitOK, "backup", "--check", file); !strings.Contains(got, "1 record of cluster "+n.cfg.Cluster) {
 		t.Errorf("backup --check printed %q, want 1 record and the cluster's name", got)
 	}
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/admin"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/node/memlimit"
@@ -235,7 +236,7 @@ func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
 		return cmdkit.ProblemError(fmt.Errorf("%d records are damaged, %d are intact: %s", damaged, seen.count, c.repairAdvice()))
 	}
 
-	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)
+	_, err = fmt.Fprintf(c.env.Stdout, "✓ %s, %d bytes\n", admin.Plural(seen.count, "record"), size)
 	return err
 }
 
@@ -280,7 +281,7 @@ func (c *storeCommand) exportRecords(ctx context.Context) error {
 		return err
 	}
 
-	fmt.Fprintf(c.env.Stderr, "%d records exported\n", done.count)
+	fmt.Fprintf(c.env.Stderr, "%s exported\n", admin.Plural(done.count, "record"))
 	if damaged > 0 {
 		return cmdkit.ProblemError(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/admin"
 	"gamed/internal/base/wait"
 	"gamed/internal/cli/cmdkit"
 	"gamed/internal/shard"
@@ -72,7 +73,7 @@ func (c *storeCommand) importFromStdin(ctx context.Context) error {
 		return cmdkit.ProblemError(badLine)
 	}
 
-	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.progress.count, merger.imported)
+	fmt.Fprintf(c.env.Stdout, "✓ %s read, %d imported\n", admin.Plural(im.progress.count, "record"), merger.imported)
 	if merger.kept > 0 {
 		return cmdkit.ProblemError(fmt.Errorf("%d records are in the store already and stay; --force replaces them", merger.kept))
 	}
