@@ -105,13 +105,19 @@ func (p *Entity) recordMatch(push part.Payload) {
 
 // recordMatchesOfHistory runs at a restore. It finds the matches that an owner of 0.5.0 has pushed, because that records none.
 func (p *Entity) recordMatchesOfHistory() {
-	if p.session == nil {
+	s := p.session
+	if s == nil {
 		return
 	}
+
+	recorded := slices.Clone(s.matches)
 	for _, frame := range p.ownStream.Frames() {
-		if push, _ := wire.ParsePush(frame[wire.LengthSize:]); string(push.Event) == matchedEvent && push.Offset > p.session.startOffset {
+		if push, _ := wire.ParsePush(frame[wire.LengthSize:]); string(push.Event) == matchedEvent && push.Offset > s.startOffset {
 			p.recordMatch(push.Payload)
 		}
+	}
+	if !slices.Equal(s.matches, recorded) {
+		p.dirty |= dirtySession
 	}
 }
 

@@ -160,7 +160,9 @@ func TestExpiredToken_RecordsOnlyRoomsOfKnownGames(t *testing.T) {
 }
 
 func TestExpiredToken_PlaysMatchThatPredecessorPushed(t *testing.T) {
-	runMatched(t, func(r *rig, session string) {
+	run(t, func(_ *testing.T, r *rig) {
+		session := r.loginUntil(1, "", time.Now().Add(tokenTTL))
+		r.pushMatched("probe:a")
 		r.entity(func(w *shard.Worker, p *Entity) { // 0.5.0 writes no matches
 			p.beginMessage()
 			p.session.matches = nil
@@ -169,7 +171,14 @@ func TestExpiredToken_PlaysMatchThatPredecessorPushed(t *testing.T) {
 		})
 		second := r.successor(r.Copy())
 		defer second.Close()
+		second.entity(func(_ *shard.Worker, p *Entity) { // the rig's copy cannot tell: it gets the whole state at a takeover
+			if p.dirty&dirtySession == 0 {
+				r.t.Error("the restore has not saved the match, so it may leave the history before the next move")
+			}
+		})
+
 		second.says(1, 1)
+		time.Sleep(tokenTTL)
 		second.joinMatch(2, session, "probe:a")
 	})
 }
