@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"gamed/internal/envelope"
@@ -18,6 +19,21 @@ func owners(ws *Workers) int {
 	ws.mu.RLock()
 	defer ws.mu.RUnlock()
 	return len(ws.dedicated)
+}
+
+func TestPerPlayerWorker_EndsWithEarlyEviction(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		ws := NewWorkers(newTrace().options(PerPlayer))
+		defer ws.Close()
+
+		_ = ws.Post(message("player/ann"))
+		time.Sleep(time.Second)
+		ws.EachUnlessStuck(func(w *Worker) { w.EvictEarly(time.Second) }, func([]*Worker) {})
+		synctest.Wait()
+		if n := owners(ws); n != 0 {
+			t.Errorf("%d workers are left after the eviction, want 0", n)
+		}
+	})
 }
 
 func TestEntity_EvictedWhenIdle(t *testing.T) {

@@ -141,9 +141,11 @@ func (p *probe) Wake(w *Worker) {
 }
 
 func (p *probe) CanEvict(*Worker) bool { return p.quiet }
-func (p *probe) OnEvicted(*Worker)     { p.t.add(p.t.left, p.key) }
-func (p *probe) OnMoved(*Worker)       { p.t.add(p.t.moved, p.key) }
-func (p *probe) OnQuarantined(*Worker) {}
+
+func (p *probe) CanEvictEarly(*Worker) bool { return true }
+func (p *probe) OnEvicted(*Worker)          { p.t.add(p.t.left, p.key) }
+func (p *probe) OnMoved(*Worker)            { p.t.add(p.t.moved, p.key) }
+func (p *probe) OnQuarantined(*Worker)      {}
 func (p *probe) OnTableChanged(_ *Worker, _ func(NodeID) bool) bool {
 	p.t.add(p.t.rebased, p.key)
 	return p.quiet

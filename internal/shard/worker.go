@@ -73,6 +73,17 @@ func (w *Worker) String() string { return w.pool.displayName(w) }
 // Now returns the time at which the worker took its current batch.
 func (w *Worker) Now() time.Time { return w.now }
 
+// dedicatedWorkerBytes is about what a PerPlayer worker takes, with its stack, its mailbox and its Local.
+const dedicatedWorkerBytes = 16 << 10
+
+// DedicatedBytes returns the memory that the worker takes for its only entity. It is 0 for a worker that entities share.
+func (w *Worker) DedicatedBytes() int {
+	if w.dedicatedKey == "" {
+		return 0
+	}
+	return dedicatedWorkerBytes
+}
+
 // ReadClock returns the current time, which is later than Now in a long batch. The time of a Stepper stands still.
 func (w *Worker) ReadClock() time.Time {
 	if w.mailbox == nil {
@@ -360,7 +371,14 @@ func (w *Worker) removeEntity(s *entitySlot) {
 // afterwards.
 func (w *Worker) Evict() {
 	w.running.entity.OnEvicted(w)
-	w.removeEntity(w.running)
+	w.removeEvicted(w.running)
+}
+
+func (w *Worker) removeEvicted(s *entitySlot) {
+	w.removeEntity(s)
+	if w.dedicatedKey != "" { // the worker is most of the entity's memory, so evictIdle must end it after this batch
+		w.lastSweepAt = time.Time{}
+	}
 }
 
 // IdleFor returns the time since the running entity's last message.
@@ -406,7 +424,7 @@ func (w *Worker) evictIfPossible(s *entitySlot, canEvict func(*Worker) bool) {
 	w.runCatchingPanic(s, "idle", func() {
 		s.isAtRest = wasAtRest
 		if canEvict(w) {
-			defer w.removeEntity(s) // even if OnEvicted panics
+			defer w.removeEvicted(s) // even if OnEvicted panics
 			s.entity.OnEvicted(w)
 		}
 	})
