@@ -287,7 +287,7 @@ func (c *crowd) takeCensus() (charged int) {
 	c.evictIdle()
 
 	var census budget.Census
-	c.local.CountEvicted(c.Now(), c.memory, func(uint16) bool { return true }, &census)
+	c.playerDeps.CountEvicted(c.Now(), func(uint16) bool { return true }, &census)
 	c.worker.EachEntity(func(key string, e shard.Entity) bool {
 		if p, isPlayer := e.(*player.Entity); isPlayer && p.HasHistoryToTrim(c.Now()) {
 			c.worker.Worker.WithEntity(key, func(shard.Entity) { p.TrimHistory(c.worker.Worker) })

@@ -122,7 +122,6 @@ func (c *Core) startMemorySweep(keeper *memoryKeeper, level budget.Level) {
 			c.evictedEarly.Add(float64(w.EvictEarly(idleLimit)))
 		}
 		census := trimAndCountEntities(w, level)
-		w.Local.(*workerState).player.CountEvicted(w.Now(), c.opt.Memory, c.Router.Owns, census)
 
 		sweep.mu.Lock()
 		defer sweep.mu.Unlock()
@@ -157,6 +156,7 @@ func (c *Core) finishMemorySweep(keeper *memoryKeeper) {
 	if c.opt.CountSockets != nil {
 		c.opt.CountSockets(&census)
 	}
+	c.Players.CountEvicted(began, c.Router.Owns, &census)
 
 	sweep := keeper.sweep
 	sweep.mu.Lock()

@@ -2,6 +2,7 @@ package player
 
 import (
 	"net/netip"
+	"sync"
 	"time"
 
 	"gamed/internal/base/budget"
@@ -11,14 +12,14 @@ import (
 )
 
 // Rooms charge their memory to the names of players, and only a player's owner knows the address. If an eviction ended that charge, clients
-// could fill a node with rooms that they open and leave. So the worker keeps a small record of the evicted player.
+// could fill a node with rooms that they open and leave. So the node keeps a small record of the evicted player.
 
 const (
 	// minEvictedCharge is the smallest charge that is worth a record, in bytes. One room that the player has just left reaches it.
 	minEvictedCharge = membershipBytes
-	// maxEvictedPlayers bounds the records of one worker, to about 6 MiB. Further players are charged to nobody. An address that has
-	// caused so many records is charged at least 32 MiB for each worker.
-	maxEvictedPlayers = 1 << 15
+	// evictedShare bounds the records of a node: their smallest charges add up to one evictedShare-th of its limit, and they take a fifth
+	// of that. Further players are charged to nobody. An address that has caused all records is a large one already.
+	evictedShare = 8
 )
 
 // evictedPlayer is what remains of an evicted player while other entities hold memory for it.
@@ -27,40 +28,66 @@ type evictedPlayer struct {
 	touches touchCharge
 }
 
-// evictedPlayers has the records of one worker, by the key of the player's entity. The zero value is empty. It is not replicated.
-type evictedPlayers struct{ byKey map[string]*evictedPlayer }
+// evictedPlayers has the records of one node. No worker could keep them, because it may end with its last entity. The zero value is empty.
+// It is safe for concurrent use, and not replicated.
+type evictedPlayers struct {
+	mu    sync.Mutex                // guards what follows
+	byKey map[string]*evictedPlayer // by the key of the player's entity
+}
 
-func (e *evictedPlayers) add(key string, record evictedPlayer) {
+func (e *evictedPlayers) add(key string, record evictedPlayer, maxRecords int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
 	if e.byKey == nil {
 		e.byKey = map[string]*evictedPlayer{}
 	}
-	if len(e.byKey) < maxEvictedPlayers {
+	if len(e.byKey) < maxRecords {
 		e.byKey[key] = &record
 	}
 }
 
 // remove returns a player's record, or nil.
 func (e *evictedPlayers) remove(key string) *evictedPlayer {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
 	record := e.byKey[key]
 	delete(e.byKey, key)
-	if len(e.byKey) == 0 {
-		e.byKey = nil // a map does not shrink
-	}
 	return record
 }
 
-// CountEvicted adds the worker's evicted players to a census. It forgets those whose charge has ended, and those of partitions that this
+// keepIf drops the records for which keep returns false. keep may change its record, and must not block.
+func (e *evictedPlayers) keepIf(keep func(key string, record *evictedPlayer) bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	for key, record := range sched.Range(e.byKey) {
+		if !keep(key, record) {
+			delete(e.byKey, key)
+		}
+	}
+	if len(e.byKey) == 0 {
+		e.byKey = nil // a map does not shrink
+	}
+}
+
+// CountEvicted adds the node's evicted players to a census. It forgets those whose charge has ended, and those of partitions that this
 // node does not own: such a player may have logged in elsewhere, from another address.
-func (l *Local) CountEvicted(now time.Time, memory *budget.Budget, isOwned func(partition uint16) bool, census *budget.Census) {
-	for key, record := range sched.Range(l.evicted.byKey) {
+func (d *Deps) CountEvicted(now time.Time, isOwned func(partition uint16) bool, census *budget.Census) {
+	d.evicted.keepIf(func(key string, record *evictedPlayer) bool {
 		name, _ := envelope.PlayerOf(key)
-		bytes := record.touches.current(now) + memory.BytesInRooms(name)
+		bytes := record.touches.current(now) + d.bytesInRoomsOf(name)
 		if bytes < minEvictedCharge || !isOwned(shard.PartitionOf(key)) {
-			l.evicted.remove(key)
-			continue
+			return false
 		}
 		census.AddPlayer(record.address, bytes)
-	}
+		return true
+	})
+}
+
+func (d *Deps) bytesInRoomsOf(player string) int {
+	return d.Memory.BytesInRooms(player) + d.Memory.OrphanedBytes(player)
 }
 
 // keepCharge is called at the eviction. The rooms that the player has just left count as touched, because a census may not have seen
@@ -72,14 +99,15 @@ func (p *Entity) keepCharge(now time.Time) {
 	}
 
 	bytes := f.touches.current(now) + p.bytesInRecentTopics(now)
-	if bytes+p.deps.Memory.BytesInRooms(p.Name()) >= minEvictedCharge {
-		p.local.evicted.add(p.Key, evictedPlayer{address: f.lastAddress, touches: touchCharge{bytes: bytes, halvedAt: f.touches.halvedAt}})
+	if bytes+p.deps.bytesInRoomsOf(p.Name()) >= minEvictedCharge {
+		record := evictedPlayer{address: f.lastAddress, touches: touchCharge{bytes: bytes, halvedAt: f.touches.halvedAt}}
+		p.deps.evicted.add(p.Key, record, p.deps.Memory.Share(evictedShare)/minEvictedCharge)
 	}
 }
 
 // takeChargeBack is called when a session begins. From then on the entity counts the player again.
 func (p *Entity) takeChargeBack() {
-	if record := p.local.evicted.remove(p.Key); record != nil {
+	if record := p.deps.evicted.remove(p.Key); record != nil {
 		p.ensureFootprint().touches = record.touches // only a session adds any, so the entity has none
 	}
 }

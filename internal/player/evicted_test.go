@@ -14,21 +14,31 @@ import (
 // runEvicted is run for a player who has called a room without joining it, has left, and has been evicted.
 func runEvicted(t *testing.T, f func(t *testing.T, r *rig)) {
 	runFrom(t, ordinaryAddress, "", func(t *testing.T, r *rig, _ string) {
-		r.entity(func(w *shard.Worker, p *Entity) { p.chargeTouch(w.Now(), 0) })
-		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
-		r.entity(func(w *shard.Worker, _ *Entity) { w.Evict() })
+		r.touchRoomAndLeave()
 		f(t, r)
 	})
+}
+
+func (r *rig) touchRoomAndLeave() {
+	r.entity(func(w *shard.Worker, p *Entity) { p.chargeTouch(w.Now(), 0) })
+	r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+	r.entity(func(w *shard.Worker, _ *Entity) { w.Evict() })
 }
 
 // wantEvictedCharge takes a census after the rooms have reported inRooms bytes for the player.
 func (r *rig) wantEvictedCharge(inRooms int, isOwned bool, want int64) {
 	r.t.Helper()
-	var ofRooms, census budget.Census
+	var ofRooms budget.Census
 	ofRooms.AddRoomShare("ann", inRooms)
-	r.deps.Memory.SetCensus(&ofRooms)
+	r.wantChargeAfter(&ofRooms, isOwned, want)
+}
+
+func (r *rig) wantChargeAfter(ofRooms *budget.Census, isOwned bool, want int64) {
+	r.t.Helper()
+	var census budget.Census
+	r.deps.Memory.SetCensus(ofRooms)
 	synctest.Wait() // the worker is idle
-	r.local.CountEvicted(time.Now(), r.deps.Memory, func(uint16) bool { return isOwned }, &census)
+	r.deps.CountEvicted(time.Now(), func(uint16) bool { return isOwned }, &census)
 
 	var got int64
 	for _, address := range r.deps.Memory.SetCensus(&census).Addresses {
@@ -51,6 +61,21 @@ func TestEvictedPlayer_IsChargedWhileRoomsHoldMemory(t *testing.T) {
 	})
 }
 
+func TestEvictedPlayer_IsChargedForWorkersOfItsRooms(t *testing.T) {
+	runEvicted(t, func(_ *testing.T, r *rig) {
+		var ofRooms budget.Census
+		ofRooms.AddOrphanedShare("ann", 16<<10)
+		r.wantChargeAfter(&ofRooms, true, touchBytes+16<<10)
+	})
+}
+
+func TestEvictedPlayer_WithRoleIsNotCharged(t *testing.T) {
+	runFrom(t, ordinaryAddress, "host", func(_ *testing.T, r *rig, _ string) {
+		r.touchRoomAndLeave()
+		r.wantEvictedCharge(1<<20, true, 0)
+	})
+}
+
 func TestEvictedPlayer_IsForgottenWithItsPartition(t *testing.T) {
 	runEvicted(t, func(_ *testing.T, r *rig) { r.wantEvictedCharge(1<<20, false, 0) })
 }
@@ -68,11 +93,12 @@ func TestEvictedPlayer_TakesItsChargeBack(t *testing.T) {
 }
 
 func TestEvictedPlayers_AreBounded(t *testing.T) {
+	const maxRecords = 10
 	var all evictedPlayers
-	for i := range maxEvictedPlayers + 1 {
-		all.add(fmt.Sprint("player/eve-", i), evictedPlayer{})
+	for i := range maxRecords + 1 {
+		all.add(fmt.Sprint("player/eve-", i), evictedPlayer{}, maxRecords)
 	}
-	if len(all.byKey) != maxEvictedPlayers {
-		t.Errorf("there are %d records, want %d", len(all.byKey), maxEvictedPlayers)
+	if len(all.byKey) != maxRecords {
+		t.Errorf("there are %d records, want %d", len(all.byKey), maxRecords)
 	}
 }

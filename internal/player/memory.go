@@ -42,7 +42,7 @@ type footprint struct {
 	touches     touchCharge
 	vetoedUntil time.Time // calls are rejected until then, because one has exceeded the memory budget
 	vetoedTopic string
-	lastAddress netip.Addr // of the last session
+	lastAddress netip.Addr // the payingAddress of the last session
 	ceiling     ceiling
 }
 
@@ -72,8 +72,17 @@ func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 // rememberAddress saves the client's IP address before the session ends. The player is charged to it while it is absent.
 func (p *Entity) rememberAddress() {
 	if p.deps.Memory.IsCounting() {
-		p.ensureFootprint().lastAddress = p.session.identity.Network
+		p.ensureFootprint().lastAddress = p.session.payingAddress()
 	}
+}
+
+// payingAddress returns the address that is charged for what others keep in memory on the session's behalf. A token with a role has none: a
+// host who waits in a large show, or has left it, must not get the hall's address limited.
+func (s *session) payingAddress() netip.Addr {
+	if entity.IsPrivileged(s.role) {
+		return netip.Addr{}
+	}
+	return s.identity.Network
 }
 
 // bytesInOtherEntities returns what rooms and other players hold for the player.
@@ -88,16 +97,20 @@ func (p *Entity) bytesInOtherEntities(now time.Time) int {
 // CountMemory adds the player's memory usage to the node's census, under the IP address of its client.
 func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	p.ageSentBytes()
+	var address netip.Addr
 	switch bytes := p.heldBytes(w.Now()); {
 	case p.session != nil:
+		address = p.session.payingAddress()
 		census.AddSession(p.session.identity.Network, bytes)
-		if !entity.IsPrivileged(p.session.role) { // a host who waits in a large show must not get the hall's address limited
-			census.AddToAddress(p.session.identity.Network, p.deps.Memory.OrphanedBytes(p.Name()))
-		}
 	case p.footprint != nil:
-		census.AddPlayer(p.footprint.lastAddress, bytes)
+		address = p.footprint.lastAddress
+		fallthrough
 	default:
-		census.AddPlayer(netip.Addr{}, bytes)
+		census.AddPlayer(address, bytes)
+	}
+
+	if address.IsValid() { // these bytes are no part of the player's size, so they do not use up its budget.Allowance
+		census.AddToAddress(address, p.deps.Memory.OrphanedBytes(p.Name())+w.DedicatedBytes())
 	}
 }
 

@@ -32,7 +32,7 @@ import (
 	"gamed/internal/wire/delta"
 )
 
-// Deps is shared by all players of a node. Only its caches change.
+// Deps is shared by all players of a node. Only its caches and its records of evicted players change.
 type Deps struct {
 	entity.Deps
 	SessionTTL  time.Duration
@@ -42,6 +42,7 @@ type Deps struct {
 	PlaysCutOff bool // a node without a majority keeps its sockets: the policy is "available"
 	Metrics     *Metrics
 	Standings   standings.Cache
+	evicted     evictedPlayers
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
@@ -51,7 +52,6 @@ type Local struct {
 	Subscribers *standings.Subscribers[follower]
 	Tallies     *tally.Set
 	Recorder    *tallies.Recorder
-	evicted     evictedPlayers
 
 	out          output
 	partServices partServices

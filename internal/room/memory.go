@@ -58,14 +58,14 @@ func (r *Entity) chargeSender(e *envelope.Envelope) {
 }
 
 // CountMemory adds the room's memory to census. Views that wait for slow members are charged to those.
-func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
+func (r *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	r.countTransfers(census)
 	if r.game == nil {
 		return
 	}
 
 	held := r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
-	orphaned := roomBytes + held
+	orphaned := roomBytes + held + r.countWorker(census, w.DedicatedBytes())
 	if r.writers != nil {
 		orphaned += writerBytes*len(r.writers.byPlayer) - r.countWriters(census, held)
 	}
@@ -90,6 +90,18 @@ func (r *Entity) countWriters(census *budget.Census, held int) (ofMembers int) {
 		}
 	}
 	return ofMembers
+}
+
+// countWorker divides the bytes of the room's own worker among the addresses of its writers, and returns those that it cannot place. As
+// part of a writer's size they would exceed the budget.Allowance, and get a player's calls rejected in the middle of a game.
+func (r *Entity) countWorker(census *budget.Census, bytes int) (orphaned int) {
+	if r.writers == nil || bytes/len(r.writers.byPlayer) < minOrphanedShare {
+		return bytes
+	}
+	for player := range sched.Keys(r.writers.byPlayer) {
+		census.AddOrphanedShare(player, bytes/len(r.writers.byPlayer))
+	}
+	return 0
 }
 
 // HasHistoryToTrim reports whether TrimHistory would free memory.

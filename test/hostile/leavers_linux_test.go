@@ -73,9 +73,15 @@ func TestGuestsWhoLeave_FillNoNode(t *testing.T) {
 // TestPlayersWhoLeave_PayForTheirRooms: players with accounts have no quota of entries. Those of one address each open a match and leave
 // at once, and the match waits for them. Their address must be limited before the node redirects everybody.
 func TestPlayersWhoLeave_PayForTheirRooms(t *testing.T) {
+	for _, dispatch := range []string{"sharded", "per-player"} { // with the second, a player's worker ends at the eviction
+		t.Run(dispatch, func(t *testing.T) { playLeaversWithAccounts(t, dispatch) })
+	}
+}
+
+func playLeaversWithAccounts(t *testing.T, dispatch string) {
 	const mostPlayers, enoughRejections = 4000, 100
 	v := newVault(t, "unused")
-	n := startNodeForLeavers(t, v)
+	n := startNodeForLeavers(t, v, "--dispatch", dispatch)
 	defer logMemory(t, []*node{n})
 	seatAudience(t, n, 0.62*(leaversLimitMiB<<20)) // so the address is limited as soon as it is large, however slow the machine
 
@@ -99,6 +105,7 @@ func TestPlayersWhoLeave_PayForTheirRooms(t *testing.T) {
 		})
 	}
 	testkit.Must(t, streams.Wait())
+	t.Logf("%d players have come and gone", attempts.Load()-limited.Load())
 	if limited.Load() < enoughRejections {
 		t.Errorf("%d of %d logins were rejected, want the address limited", limited.Load(), attempts.Load())
 	}
@@ -114,11 +121,11 @@ func TestPlayersWhoLeave_PayForTheirRooms(t *testing.T) {
 // and the newcomers take 1 MiB. So a smaller node would redirect them by chance.
 const leaversLimitMiB = 64
 
-func startNodeForLeavers(t *testing.T, v *vault) *node {
+func startNodeForLeavers(t *testing.T, v *vault, flags ...string) *node {
 	cmd := exec.Command(testkit.Gamed(t))
 	cmd.Env = append(os.Environ(), fmt.Sprintf("GOMEMLIMIT=%dMiB", leaversLimitMiB))
-	n := startAs(t, cmd, "--auth", "jwt", "--auth-key-file", v.file("sign.json"), "--guests", "--guests-per-address", "off",
-		"--data-dir", t.TempDir())
+	n := startAs(t, cmd, append(flags, "--auth", "jwt", "--auth-key-file", v.file("sign.json"), "--guests", "--guests-per-address", "off",
+		"--data-dir", t.TempDir())...)
 	n.forgiven = true // a busy machine makes the store slow
 	return n
 }
@@ -202,11 +209,11 @@ func prepareShows(t *testing.T, n *node, host *client.Client, feedToken string, 
 
 // seatAudience logs in guests of many addresses until the node uses this much memory. They stay to the end of the test.
 func seatAudience(t *testing.T, n *node, bytes float64) {
-	const perAddress = 200
+	const perAddress, perStep = 200, 50
 	var audience []*peer
 	for ; n.metric("gamed_node_memory_used_bytes") < bytes; n.live() { // which collects garbage, so that the metric is fresh
 		from := &net.TCPAddr{IP: net.IPv4(127, 3, 0, byte(1+len(audience)/perAddress))}
-		for range perAddress {
+		for range perStep {
 			p, err := loginNewGuest(n, from)
 			testkit.Must(t, err)
 			testkit.Must(t, p.SetDeadline(time.Time{}))
@@ -215,7 +222,7 @@ func seatAudience(t *testing.T, n *node, bytes float64) {
 		}
 	}
 
-	t.Logf("the audience has %d guests", len(audience))
+	t.Logf("the audience has %d guests, and the node uses %.0f MiB", len(audience), n.metric("gamed_node_memory_used_bytes")/(1<<20))
 	every(t, 5*time.Second, func() bool {
 		for _, p := range audience {
 			_, _ = p.Write(wire.AppendPong(nil, wire.AppendUint(nil, 0))) // a guest who is dropped only makes room

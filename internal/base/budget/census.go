@@ -52,8 +52,8 @@ func (c *Census) AddRoomShare(player string, bytes int) {
 	c.inRooms = addTo(c.inRooms, player, int64(bytes))
 }
 
-// AddOrphanedShare is AddRoomShare for bytes that the player has not written, but keeps in memory as a member. They count only for its
-// address. Otherwise anybody could fill Ann's room, and get her calls rejected.
+// AddOrphanedShare is AddRoomShare for bytes that the player has not written, but keeps in memory, for example as a member. They count
+// only for its address. Otherwise anybody could fill Ann's room, and get her calls rejected.
 func (c *Census) AddOrphanedShare(player string, bytes int) {
 	c.orphaned = addTo(c.orphaned, player, int64(bytes))
 }
