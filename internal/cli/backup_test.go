@@ -84,7 +84,16 @@ func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 
 func (n *testNode) awaitHealthy(t *testing.T) {
 	t.Helper()
-	testkit.Await(t, "a healthy cluster", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == cmdkit.ExitOK })
+	var said string
+	isHealthy := func() bool {
+		tm := newTerminal()
+		code := tm.run("check", "--admin", n.Addrs().Admin)
+		said = tm.out.String() + tm.err.String()
+		return code == cmdkit.ExitOK
+	}
+	if !testkit.Within(testkit.Timeout, isHealthy) {
+		t.Fatalf("the cluster is not healthy after %v:\n%s", testkit.Timeout, said)
+	}
 }
 
 func (n *testNode) ask(t *testing.T, code int, args ...string) string {
