@@ -41,7 +41,8 @@ func TestMain(m *testing.M) {
 type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
-	_ = flag.Set("test.parallel", "12") // the parallel tests mostly wait; a flag on the command line still wins
+	// Most parallel tests run a cluster in this process. With many of them on a busy machine, gamed check rightly finds their nodes slow.
+	_ = flag.Set("test.parallel", "4") // a flag on the command line still wins
 	return testkit.Run(m.M)
 }
 
