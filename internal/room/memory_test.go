@@ -2,26 +2,26 @@ package room
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"gamed/internal/base/budget"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/tier"
 )
 
 // With --dispatch per-player, the only player of a room must stay below the budget.Allowance.
 func TestCountMemory_ChargesWorkerOnlyToAddress(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		var census budget.Census
+	tier.InFakeTime(t, func(t *testing.T) {
+		r := newRigWithDispatch(t, shard.PerPlayer)
+		defer r.Close()
+		r.deps.Memory = budget.New(1 << 30)
 		r.ok("ann", "join", nil)
-		r.home(func(_ *shard.Worker, room *Entity) {
-			room.writers = &writers{byPlayer: map[string]int{"ann": 1}, total: 1}
-			room.countWorker(&census, 16<<10)
-		})
 
-		report := budget.New(1 << 30).SetCensus(&census)
-		if want := []budget.Consumer{{Name: "ann", Bytes: 16 << 10}}; len(report.InRooms) > 0 || !slices.Equal(report.Orphaned, want) {
-			t.Errorf("the census has %v in rooms and %v orphaned, want none and %v", report.InRooms, report.Orphaned, want)
+		var census budget.Census
+		r.home(func(w *shard.Worker, room *Entity) { room.CountMemory(w, &census) })
+		r.deps.Memory.SetCensus(&census)
+		if own, orphaned := r.deps.Memory.BytesInRooms("ann"), r.deps.Memory.OrphanedBytes("ann"); own > 2*roomBytes || orphaned != 16<<10 {
+			t.Errorf("%d bytes count for the player's size and %d for its address, want at most %d and 16 KiB", own, orphaned, 2*roomBytes)
 		}
 	})
 }

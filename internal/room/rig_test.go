@@ -60,7 +60,9 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 	})
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T) *rig { return newRigWithDispatch(t, shard.Single) }
+
+func newRigWithDispatch(t *testing.T, dispatch shard.Dispatch) *rig {
 	g := part.Game{Name: "club",
 		Room: part.SingleKind(part.Capabilities{Tasks: clubTasks, WatchesConnections: true, HasStanding: true},
 			func() part.Room { return &club{} })}
@@ -73,6 +75,7 @@ func newRig(t *testing.T) *rig {
 		Games:     r.games,
 		Table:     entitytest.NewTable(1, here, copyNode, far),
 		Store:     store.InMemory,
+		Dispatch:  dispatch,
 		NewEntity: func(key string) shard.Entity { return New(r.deps, local, key) },
 		OnUnsent:  r.returnUnsent,
 	})

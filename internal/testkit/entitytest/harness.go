@@ -41,6 +41,8 @@ type Options struct {
 	Table *shard.Table // its first node runs the entity
 	Store store.Kind   // with a store, the test runs a replica.StoreWriter
 
+	Dispatch shard.Dispatch // the default is shard.Single
+
 	// NewEntity creates the entity. It is first called for the first message, so it may use the Deps of the Harness.
 	NewEntity func(key string) shard.Entity
 	// OnUnsent receives each committed message whose receiver is unreachable.
@@ -100,7 +102,7 @@ func New(t testing.TB, opt Options) *Harness {
 	h.Deps.Tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: h.Route, OnDeadLetter: h.Deps.OnDeadLetter, Log: log})
 
 	workers := shard.Options{
-		Dispatch: shard.Single,
+		Dispatch: cmp.Or(opt.Dispatch, shard.Single),
 		New:      func(_ *shard.Worker, key string) shard.Entity { return opt.NewEntity(key) },
 		Panicked: func(l actor.DeadLetter) {
 			if opt.ExpectedPanic == "" || l.Cause != opt.ExpectedPanic {
