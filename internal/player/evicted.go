@@ -17,8 +17,8 @@ import (
 const (
 	// minEvictedCharge is the smallest charge that is worth a record, in bytes. One room that the player has just left reaches it.
 	minEvictedCharge = membershipBytes
-	// evictedShare bounds the records of a node: their smallest charges add up to one evictedShare-th of its limit, and they take a fifth
-	// of that. Further players are charged to nobody. An address that has caused all records is a large one already.
+	// A node keeps one record of about 200 bytes for each evictedShare * minEvictedCharge bytes of its limit. Further players are charged
+	// to nobody. But an address that has caused all records is charged an eighth of the limit, so it is a large one already.
 	evictedShare = 8
 )
 

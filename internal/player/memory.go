@@ -42,7 +42,7 @@ type footprint struct {
 	touches     touchCharge
 	vetoedUntil time.Time // calls are rejected until then, because one has exceeded the memory budget
 	vetoedTopic string
-	lastAddress netip.Addr // the payingAddress of the last session
+	lastAddress netip.Addr // of the last session; not valid if that had a role
 	ceiling     ceiling
 }
 
@@ -72,13 +72,13 @@ func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
 // rememberAddress saves the client's IP address before the session ends. The player is charged to it while it is absent.
 func (p *Entity) rememberAddress() {
 	if p.deps.Memory.IsCounting() {
-		p.ensureFootprint().lastAddress = p.session.payingAddress()
+		p.ensureFootprint().lastAddress = p.session.addressForOrphans()
 	}
 }
 
-// payingAddress returns the address that is charged for what others keep in memory on the session's behalf. A token with a role has none: a
+// addressForOrphans returns the address that is charged for orphaned bytes, and for the player once it has left. A role has none: a
 // host who waits in a large show, or has left it, must not get the hall's address limited.
-func (s *session) payingAddress() netip.Addr {
+func (s *session) addressForOrphans() netip.Addr {
 	if entity.IsPrivileged(s.role) {
 		return netip.Addr{}
 	}
@@ -100,7 +100,7 @@ func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
 	var address netip.Addr
 	switch bytes := p.heldBytes(w.Now()); {
 	case p.session != nil:
-		address = p.session.payingAddress()
+		address = p.session.addressForOrphans()
 		census.AddSession(p.session.identity.Network, bytes)
 	case p.footprint != nil:
 		address = p.footprint.lastAddress
