@@ -14,6 +14,9 @@ const (
 	outageLead = time.Second
 	// outageTail is how long after the injected faults an outage may last, because a player who does not reconnect can prolong it.
 	outageTail = 15 * time.Second
+	// A player who returns during the outage can prolong it until returnTail later, but not beyond maxOutageTail after the faults.
+	returnTail    = 10 * time.Second
+	maxOutageTail = time.Minute
 	// probeTolerance is how much slower the room's own clock probes may be than the slowest call that the test sampled.
 	probeTolerance = 500 * time.Millisecond
 	// promptProbeTolerance replaces it if the record has prompt nodes.
@@ -26,6 +29,7 @@ type CheaterRecord struct {
 	Problem string // why it could not join, or why its outcome could not be read; "": it could
 	Branch  string // the name of the player's island, if any, and the topic that it joined
 	Answers []CheaterAnswer
+	Resumes []time.Time // when it got a WELCOME during the show, in order
 
 	Role    string
 	Points  int64
@@ -89,6 +93,9 @@ func (r *ShowRecord) explainDelay(during Span) (outage, probe time.Duration) {
 	var faults Span
 	if r.Faults != nil {
 		faults = Span{From: r.Faults.From.Add(-outageLead), To: r.Faults.To.Add(outageTail)}
+		if during.From.Before(r.Faults.To) { // a result after the faults shows that the servers wait for nobody any more
+			faults.To = r.latestOutageEnd()
+		}
 	}
 
 	// A call during the faults shows no lag, but the network is still slow in the rest of the span. The show's other calls measure that.
@@ -104,6 +111,26 @@ func (r *ShowRecord) explainDelay(during Span) (outage, probe time.Duration) {
 		return outage, probe + promptProbeTolerance
 	}
 	return outage, probe + probeTolerance
+}
+
+// latestOutageEnd returns until when the servers may wait for players after the injected faults. Honest bots return at once. A cheater may
+// return late, and in a small room that looks like a crowd that is still returning. Each cheater counts once.
+func (r *ShowRecord) latestOutageEnd() time.Time {
+	var returns []time.Time
+	for _, c := range r.Cheaters {
+		if i := slices.IndexFunc(c.Resumes, r.Faults.To.Before); i >= 0 {
+			returns = append(returns, c.Resumes[i])
+		}
+	}
+	slices.SortFunc(returns, time.Time.Compare)
+
+	tail := outageTail
+	for _, at := range returns {
+		if after := at.Sub(r.Faults.To); after <= tail {
+			tail = max(tail, after+returnTail)
+		}
+	}
+	return r.Faults.To.Add(min(tail, maxOutageTail))
 }
 
 func overlap(a, b Span) time.Duration {

@@ -13,6 +13,8 @@ func TestCheating_Limits(t *testing.T) {
 		return []CheaterAnswer{{Q: 1, Choice: choice, Sent: opened.Add(after), IsStored: true}}
 	}
 
+	resumesAt := func(after time.Duration) CheaterRecord { return CheaterRecord{Resumes: []time.Time{opened.Add(after)}} }
+
 	// The question has 10 s and a grace period of 2 s. Choice 0 is correct.
 	for name, c := range map[string]struct {
 		length, stoppage time.Duration
@@ -32,6 +34,7 @@ func TestCheating_Limits(t *testing.T) {
 		"lag does not add up":      {length: 16 * s, stoppage: 4 * s, lag: []Span{*span(s, 2*s), *span(3*s, 4*s)}, want: []Kind{ClockStopped}},
 		"stoppage by a fault":      {length: 32 * s, stoppage: 20 * s, faults: span(s, 6*s)},
 		"longer than the fault":    {length: 42 * s, stoppage: 30 * s, faults: span(s, 6*s), want: []Kind{ClockStopped, HeldOpen}},
+		"a late return":            {length: 42 * s, stoppage: 30 * s, faults: span(s, 6*s), cheater: resumesAt(20 * s)},
 		"before the fault":         {length: 14 * s, stoppage: 2 * s, faults: span(20*s, 30*s), want: []Kind{ClockStopped}},
 		"excused by a fault":       {length: 12 * s, uncounted: 1, faults: span(s, 6*s)},
 		"excused without one":      {length: 12 * s, uncounted: 1, want: []Kind{ExcusedWithoutFault}},
@@ -64,6 +67,40 @@ func TestCheating_Limits(t *testing.T) {
 		j := &showJudge{ShowRecord: r, results: []*showPush{{uncounted: c.uncounted}}}
 		j.checkCheating()
 		judged(t, name, j.List(), c.want)
+	}
+}
+
+func TestCheating_LateReturnsProlongOutage(t *testing.T) {
+	recovered := time.Unix(1000, 0)
+	for name, c := range map[string]struct {
+		resumes [][]int // of each cheater, in seconds after the recovery
+		want    int
+	}{
+		"nobody returns":        {[][]int{{}}, 15},
+		"before the recovery":   {[][]int{{-1}}, 15},
+		"at once":               {[][]int{{1}}, 15},
+		"late":                  {[][]int{{-5, 12}}, 22},
+		"after the outage":      {[][]int{{16}}, 15},
+		"again and again":       {[][]int{{1, 9, 14}}, 15},
+		"in turn":               {[][]int{{20}, {12}}, 30},
+		"in turn, for too long": {[][]int{{14}, {23}, {32}, {41}, {50}, {59}}, 60},
+	} {
+		r := ShowRecord{Faults: &Span{To: recovered}}
+		for _, resumes := range c.resumes {
+			cheater := &CheaterRecord{}
+			for _, seconds := range resumes {
+				cheater.Resumes = append(cheater.Resumes, recovered.Add(time.Duration(seconds)*time.Second))
+			}
+			r.Cheaters = append(r.Cheaters, cheater)
+		}
+		if got := r.latestOutageEnd().Sub(recovered); got != time.Duration(c.want)*time.Second {
+			t.Errorf("%s: the outage may last %v after the recovery, want %d s", name, got, c.want)
+		}
+
+		nextQuestion := Span{From: recovered.Add(time.Second), To: recovered.Add(time.Hour)}
+		if outage, _ := r.explainDelay(nextQuestion); outage != outageTail-time.Second {
+			t.Errorf("%s: after a result the outage may last %v, want the rest of %v", name, outage, outageTail)
+		}
 	}
 }
 

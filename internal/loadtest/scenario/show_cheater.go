@@ -195,6 +195,7 @@ func (c *cheater) connect(ctx context.Context) {
 	select {
 	case ref := <-c.socket.welcomeRef:
 		c.ref = max(c.ref, ref)
+		c.rec.Resumes = append(c.rec.Resumes, time.Now())
 	case <-c.socket.closed:
 	case <-time.After(cheaterTimeout):
 		c.socket.close()
