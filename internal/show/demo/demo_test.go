@@ -67,8 +67,10 @@ func TestDemo_SurvivesKillAddAndDrain(t *testing.T) {
 
 // The page's button simulates a power failure. Neither players nor other nodes are notified: the connections stay open and silent.
 // They close when the node has restarted at its old address.
+//
+// The test is not parallel. A child process that another test starts holds this process's sockets until its exec, so the node could find
+// its old port in use.
 func TestDemo_UnplugSilencesNode(t *testing.T) {
-	t.Parallel()
 	tm, in, code := demoing(t, "--bots", "0")
 	t.Cleanup(func() {
 		say(t, in, "quit")
