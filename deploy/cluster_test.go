@@ -24,7 +24,8 @@ import (
 	"gamed/protocol/payload"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m, 5) } // the tests mostly wait
+// Most tests run a cluster. With five of them on two cores, a container's health check took over 10 s.
+func TestMain(m *testing.M) { testkit.Main(m, 3) }
 
 type member struct {
 	Node  string `json:"node"`
