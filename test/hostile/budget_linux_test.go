@@ -230,9 +230,11 @@ func TestIdlePlayers_EvictedForFailover(t *testing.T) {
 	})
 }
 
-// growOnce logs a player in, lets it grow, and sends BYE.
+// growOnce logs a player in, lets it grow, and sends BYE. All players have one address. Whenever they fill the memory faster than the
+// nodes evict, it is rejected for more than 30 s, which is longer than a client waits by default.
 func growOnce(t *testing.T, n *node, token string, by int64) (size int64, err error) {
-	c, err := client.Dial(t.Context(), []string{n.Players}, client.Options{Token: token, DialTimeout: patience})
+	const timeout = 3 * patience
+	c, err := client.Dial(t.Context(), []string{n.Players}, client.Options{Token: token, DialTimeout: timeout, CallTimeout: timeout})
 	if err != nil {
 		return 0, err
 	}
