@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync"
 
@@ -18,6 +19,7 @@ type heldMessage struct {
 	version, durable store.Version
 	flushed          store.Version // with wantsFlush: the state to persist first
 	number           uint64        // its sequence number among the partition's held messages
+	awaitsFiles      bool          // it waits, with all later ones, until the entity's first change is written; see holdIfRejection
 }
 
 // buffers are for encoded changes, which are needed only until they are sent.
@@ -35,6 +37,7 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 	r.version = p.currentVersion()
 	r.changedAt = p.parent.now.Load()
 	r.base = shared
+	r.firstChange = cmp.Or(r.firstChange, p.lastPosition)
 
 	if isDurable {
 		p.requireStoreWriteBeforeSending(r)
@@ -97,6 +100,7 @@ func (p *partition) startHoldingMessages(r *Record) {
 
 // sendOrHoldMessage sends a message of an entity now, or queues it behind the entity's last change.
 func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
+	awaitsFiles := r != nil && p.holdIfRejection(r, &s.env)
 	switch {
 	case r == nil || !r.isWaiting:
 		p.parent.opt.SendCommitted(&s.env, s.node)
@@ -106,6 +110,7 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 		}
 	default:
 		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier), number: p.lastHeld.Add(1)}
+		h.awaitsFiles = awaitsFiles
 		if s.wantsFlush {
 			h.flushed = r.versionToStore(AfterStore)
 		}
@@ -120,6 +125,9 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 // advanceCommitPositions recomputes up to which of the partition's changes everything is replicated, and up to which it is persisted.
 func (p *partition) advanceCommitPositions() {
 	o := p.owner
+	if p.parent.opt.Store == store.InFiles {
+		p.trackHoldersFiles()
+	}
 	if o.isCutOff {
 		o.confirmed = maxVersion
 		return
@@ -175,6 +183,10 @@ func (p *partition) sendReadyHeldMessages(r *Record) {
 	kept := 0
 	for ; seen < len(r.held) && !p.owner.confirmed.Before(r.held[seen].version); seen++ {
 		h := &r.held[seen]
+		if h.awaitsFiles && p.isWritingFirstChange(r) {
+			break
+		}
+
 		isUnsaved := p.stored.Before(h.flushed)
 		awaitsFlush := isUnsaved && p.checkDurableChangesPossible() == nil
 		if !p.stored.Before(h.durable) && !awaitsFlush {

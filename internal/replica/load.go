@@ -272,6 +272,9 @@ func (p *partition) addLoadedRecord(found *store.Record) {
 	r.sections = state.Pack(found.Sections)
 	r.version = found.Version
 	r.base = storedOnly
+	if p.owner != nil && r.version.Term == p.owner.term {
+		r.firstChange = r.version.Count
+	}
 
 	r.needsVersion = p.parent.opt.Store == store.InFiles && !r.isEmpty() && p.mayBeUnacknowledged(r.version)
 	if r.version.IsZero() {

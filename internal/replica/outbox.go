@@ -228,7 +228,10 @@ func (o *Outbox) Refusal() error {
 	case p.owner == nil:
 	case isUnstored && p.checkDurableChangesPossible() != nil:
 		return ErrUnstored
-	case MaxHeld.IsReached(len(held)) && (isUnstored || p.owner.confirmed.Before(held[len(held)-MaxHeld.Value()].version)):
+	case !MaxHeld.IsReached(len(held)):
+	case p.owner.isWritingForRejection() && p.isWritingFirstChange(o.record):
+		return ErrCopyBehind
+	case isUnstored || p.owner.confirmed.Before(held[len(held)-MaxHeld.Value()].version):
 		return ErrCopyBehind
 	}
 	return nil
@@ -285,7 +288,8 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 
 	b.bundlePushes()
 	needsStore := isDurable || needsFlush
-	if change.Empty() && !needsStore && !o.MustHold() { // fast path for reads
+	isRead := change.Empty() && !needsStore
+	if isRead && !o.MustHold() && !o.mayHoldAnyRejection(b) { // the fast path
 		for i := 0; b != nil && i < len(b.list); i++ {
 			p.parent.opt.SendCommitted(&b.list[i].env, b.list[i].node)
 		}
@@ -350,7 +354,7 @@ func (o *Outbox) markChangeAsUnreplicated(change *state.Change, isDurable bool) 
 
 // SendAfterCommit sends to a node after everything else that the message sent. Call it after Finish. It copies e only if e has to wait.
 func (o *Outbox) SendAfterCommit(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
-	if !o.MustHold() {
+	if !o.MustHold() && !o.mayHoldRejection(e) {
 		policy.Partitions.opt.SendCommitted(e, n)
 		return
 	}

@@ -20,6 +20,8 @@ type ownerState struct {
 	isCutOff         bool
 	confirmed        store.Version // all copies have every change up to this one
 	durable          store.Version // the last durable change
+	written          uint64        // all holders whose disks work have written every change up to this position
+	rejectionNeeds   uint64        // the highest position that a rejection has waited for, see holdIfRejection
 	flushUpTo        store.Version // a flush is in progress until the store has this version
 	evictionWaitsFor store.Version // the last change of an entity that must be persisted before eviction
 	followers        []*follower
@@ -204,6 +206,7 @@ func (p *partition) becomeOwner(isCutOff bool) {
 			p.renewVersion(r, p.currentVersion())
 		}
 
+		p.resetFirstChange(r)
 		if isCutOff {
 			r.withdrawRejections()
 		}
@@ -377,7 +380,8 @@ func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool
 // change. During a live show, always asking for it would take a third more messages.
 func (p *partition) isWaitingForDiskOf(f *follower) bool {
 	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.evictionWaitsFor) || p.isFlushing()
-	return holdsBack || f.status == awaited || f.confirmed.isDiskFailing
+	isNeededByEntity := holdsBack || p.owner.isWritingForRejection()
+	return isNeededByEntity || f.status == awaited || f.confirmed.isDiskFailing
 }
 
 // findFollower returns the follower that a message of the current stream came from, or nil.

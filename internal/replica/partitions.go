@@ -87,6 +87,8 @@ type partition struct {
 	isOwned  atomic.Bool   // owner is set
 	lastHeld atomic.Uint64 // the number of the last held message
 
+	hasStaleDisk atomic.Bool // while owner is set: a replica's files may have a former owner's change that this owner lacks
+
 	mu         partitionMutex // guards what follows
 	counted    census         // as of the last tick
 	role       shard.Role

@@ -18,13 +18,14 @@ import (
 //   - isEvicted is set only on a follower. The record then goes when hasNoPendingWrites, unless another change comes first.
 //   - While the version is zero, the state counts as neither replicated nor stored, so the entity is not evicted.
 type Record struct {
-	key       string
-	version   store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
-	durable   store.Version // version of its last durable change
-	changedAt int64         // when it last changed, see Partitions.now
-	sections  state.Packed  // the state, unless the phase is running
-	phase     phase
-	base      followerBase
+	key         string
+	version     store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
+	durable     store.Version // version of its last durable change
+	firstChange uint64        // on the owner: the position of its earliest known version in the owner's term; 0: it has none
+	changedAt   int64         // when it last changed, see Partitions.now
+	sections    state.Packed  // the state, unless the phase is running
+	phase       phase
+	base        followerBase
 
 	mustHold atomic.Bool   // messages of the entity must be held. Its worker reads this without the lock
 	held     []heldMessage // on the owner: the messages that wait, in order

@@ -606,6 +606,15 @@ var mutants = []mutant{
 		tests:   "TestSimPartition_HidesUnconfirmedRejection",
 	},
 	{
+		name:    "rejection-ignores-stale-disk",
+		promise: "a call has one outcome",
+		file:    "internal/replica/staledisk.go",
+		old:     "isStale := staleDisks > 0;",
+		new:     "isStale := staleDisks > 2;",
+		folder:  "test/sim",
+		tests:   "TestSimPowerCut_KeepsRejectionOfRetry",
+	},
+	{
 		name:    "expired-token-calls-on",
 		promise: "30 s after it expires it makes no further calls",
 		file:    "internal/player/calls.go",

@@ -1,12 +1,15 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/shard"
 	"gamed/internal/wire"
 	"gamed/protocol"
 )
@@ -92,6 +95,102 @@ func TestSimPartition_HidesRejectionOfRetry(t *testing.T) {
 				w.do("mend")
 				if !w.run(time.Minute, hasReply) || got != protocol.CodeOK {
 					w.fail("after the network partition the call returned %q, want ok", got)
+				}
+			})
+		})
+	}
+}
+
+// The owner dies with a durable change that only its own disk has. Its successor rejects the retry, and then the power fails. The start
+// from files takes the highest version of all disks, which must be that of the rejection.
+func TestSimPowerCut_KeepsRejectionOfRetry(t *testing.T) {
+	for name, c := range map[string]struct {
+		topic, key, event, read string
+		deaths                  int // of the partition's three holders
+	}{
+		"player":              {topic: shopPurse, key: annKey, event: "offer", read: "mine", deaths: 1},
+		"room":                {topic: shopRoom, key: envelope.RoomKey(shopRoom), event: "bid", read: "list", deaths: 1},
+		"player, lone holder": {topic: shopPurse, key: annKey, event: "offer", read: "mine", deaths: 2},
+		"room, lone holder":   {topic: shopRoom, key: envelope.RoomKey(shopRoom), event: "bid", read: "list", deaths: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 2, 20, func(w *world) {
+				w.buildCluster(1+2*c.deaths, 0, true, "files")
+				owner := w.ownerOf(c.key)
+				holders := append([]envelope.NodeID{owner.id}, owner.machine.Table().CopiesOf(shard.PartitionOf(c.key))...)
+				isDoomed := func(n *node) bool { return slices.Contains(holders[:c.deaths], n.id) }
+				survivor := slices.DeleteFunc(slices.Clone(w.slots), isDoomed)[0]
+				player := "ann"
+				if c.topic == shopRoom {
+					player = w.nameOwnedBy(player, survivor)
+				}
+				p := w.addPhone(player, c.topic, 0)
+				p.connect(survivor)
+				w.callAll(c.read, nil, p)
+				w.run(5*time.Second, nil)
+
+				var got protocol.Code
+				p.call(c.event, named{"vase"}, func(code protocol.Code, _ part.Payload) { got = code })
+				w.run(time.Second, func() bool { _, hasRun := w.bids.Load("vase"); return hasRun })
+				for _, other := range w.nodesExcept(owner) {
+					w.do(fmt.Sprint("mute ", owner.slot+1, " ", other.slot+1))
+					w.do(fmt.Sprint("slow-disk ", other.slot+1, " 200ms")) // or what the failover itself changes is written before the retry
+				}
+				w.run(300*time.Millisecond, nil)
+				w.killAll(false, isDoomed)
+				if !w.run(20*time.Second, func() bool { return got != "" }) || got != protocol.CodeInvalid {
+					w.fail("the retry returned %q, want invalid", got)
+				}
+
+				w.do("cut-power")
+				w.do("mend")
+				w.settle()
+				if state := w.callAll(c.read, nil, p)[0]; bytes.Contains(state, []byte("vase")) {
+					w.fail("the call was rejected, but took effect")
+				}
+			})
+		})
+	}
+}
+
+// A client can cause rejections at will, so they must not make an entity wait for the disks again and again.
+func TestSimRejection_WaitsForOneWriteAtMost(t *testing.T) {
+	const writeTime = time.Second
+	for name, c := range map[string]struct {
+		hasStaleDisk bool
+		isWritten    bool   // the room has changed earlier in this term
+		waits        []bool // for each rejection
+	}{
+		"no stale disk":  {waits: []bool{false, false}},
+		"a stale disk":   {hasStaleDisk: true, waits: []bool{true, false, false}},
+		"a written room": {hasStaleDisk: true, isWritten: true, waits: []bool{false, false}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.buildCluster(3, 0, true, "files")
+				owner := w.ownerOf(envelope.RoomKey(shopRoom))
+				p := w.addPhone(w.nameOwnedBy("ann", owner), shopRoom, 0)
+				p.connect(owner)
+				if c.isWritten {
+					w.callAll("bid", named{"chair"}, p)
+				}
+				if c.hasStaleDisk {
+					w.nodesExcept(owner)[0].kill(false)
+				}
+				w.run(5*time.Second, nil)
+				for _, n := range w.slots {
+					w.do(fmt.Sprint("slow-disk ", n.slot+1, " ", writeTime))
+				}
+
+				w.bids.Store("vase", true)
+				for i, mustWait := range c.waits {
+					var got protocol.Code
+					began := w.now()
+					p.call("bid", named{"vase"}, func(code protocol.Code, _ part.Payload) { got = code })
+					w.run(3*writeTime, func() bool { return got != "" })
+					if took := w.now() - began; got != protocol.CodeInvalid || (took >= writeTime/2) != mustWait {
+						w.fail("call %d returned %q after %v; want invalid, and a wait for the disks: %v", i+1, got, took, mustWait)
+					}
 				}
 			})
 		})

@@ -22,6 +22,8 @@ import (
 // effect. The checker of rule 5 compares these lists with the replies: a call takes effect at most once, and every reply is accurate.
 //
 //	sell   the room, durable. It is rejected at random
+//	bid    the room, durable. A second run rejects it, as if the auction had ended meanwhile
+//	offer  the same in the player part
 //	order  the room defers it, until a player has replied to an Ask
 //	buy    the player part defers it, until a task has finished. That may take 12 s, or fail
 //	mail   the player part, not durable, starts a task with an external side effect
@@ -56,6 +58,14 @@ func (e *effects) record(c *game.Context, name string) {
 	c.Durable()
 }
 
+func (w *world) bid(e *effects, c *game.Context, name string) (game.None, error) {
+	if _, isRepeated := w.bids.LoadOrStore(name, true); isRepeated {
+		return game.None{}, errors.New("the auction has ended")
+	}
+	e.record(c, name)
+	return game.None{}, nil
+}
+
 func (w *world) shop() game.Game {
 	mailing := &game.Task[named, bool]{Name: "mail", Run: func(_ context.Context, in named) (bool, error) {
 		if _, isRepeated := w.letters.LoadOrStore(in.Name, true); isRepeated {
@@ -72,6 +82,9 @@ func (w *world) shop() game.Game {
 				}
 				e.record(&c.Context, in.Name)
 				return game.None{}, nil
+			}, game.Anyone),
+			game.On("bid", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
+				return w.bid(e, &c.Context, in.Name)
 			}, game.Anyone),
 			game.On("order", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
 				e.record(&c.Context, in.Name)
@@ -95,6 +108,9 @@ func (w *world) shop() game.Game {
 			game.Read("list", func(e effects, _ *game.RoomContext, _ game.None) (effects, error) { return e, nil }, game.Anyone)),
 		PlayerParts: game.OutliveRoom,
 		Player: game.PlayerOf(
+			game.On("offer", func(e *effects, c *game.PlayerContext, in named) (game.None, error) {
+				return w.bid(e, &c.Context, in.Name)
+			}),
 			game.On("buy", func(e *effects, c *game.PlayerContext, in named) (game.None, error) {
 				e.record(&c.Context, in.Name)
 				return game.None{}, shipping.Start(c, errand{c.Defer(), []int{0, 1, 12}[c.Rand().IntN(3)]})
