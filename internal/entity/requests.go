@@ -28,13 +28,14 @@ type Request struct {
 	IsStored bool // it is part of the entity's state, and the next owner resumes it
 	IsFence  bool // later requests to its receiver wait for its reply
 
-	wasRejected  bool   // the receiver has asked for a retry
-	tag          string // of a part's call
-	sequence     uint64 // orders the stored requests
-	route        route  // of the last attempt; zero: that attempt is not in flight
-	firstAttempt uint64 // a random number, so that no reply to another request or owner is mistaken for its own
-	unreturned   int    // attempts that may have arrived
-	timer        resend.Timer
+	wasRejected   bool   // the receiver has asked for a retry
+	tag           string // of a part's call
+	sequence      uint64 // orders the stored requests
+	route         route  // of the last attempt; zero: that attempt is not in flight
+	firstAttempt  uint64 // a random number, so that no reply to another request or owner is mistaken for its own
+	lastAtStandIn uint64 // the last attempt that went to a stand-in, see shard.Table.HasStandIn; 0: none
+	unreturned    int    // attempts that may have arrived
+	timer         resend.Timer
 }
 
 // MayHaveArrived returns false if the receiver has certainly not received the request from this owner.
@@ -69,6 +70,8 @@ type route struct {
 	// fromTerm is the term of the sender's own partition. It can change although the sender stays on its node, for example after a network
 	// partition in which it had no owner. The receiver then drops the messages of the old term.
 	fromTerm uint64
+
+	isToStandIn bool
 }
 
 // requestQueue holds an entity's open requests. It exists only while there are some.
@@ -175,7 +178,8 @@ func (r *Runtime) routeTo(key string) route {
 	if !ok {
 		return route{}
 	}
-	return route{owner: owner, term: t.PartitionTerm[partition], link: r.deps.Link(owner), fromTerm: t.PartitionTerm[shard.PartitionOf(r.Key)]}
+	return route{owner: owner, term: t.PartitionTerm[partition], link: r.deps.Link(owner), fromTerm: t.PartitionTerm[shard.PartitionOf(r.Key)],
+		isToStandIn: t.HasStandIn(partition)}
 }
 
 // addressByRoute ties an envelope to one route and to the sending entity's current owner. If either changes, the envelope is dropped.
@@ -201,6 +205,9 @@ func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
 
 	q.route = by
 	q.Attempt++
+	if by.isToStandIn {
+		q.lastAtStandIn = q.Attempt
+	}
 	q.timer.Sent(w.Now(), resend.Call, r.pathOf(q))
 	q.unreturned++
 	r.addressByRoute(&q.Envelope, by)
@@ -325,9 +332,13 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Repl
 		return
 	}
 
+	// A stand-in cannot know whether the agreed owner has executed the call, and the sender may outlast it. So nobody keeps its rejection.
+	a.IsUncached = a.Code != protocol.CodeOK && e.Attempt <= q.lastAtStandIn
+
 	// A rejection that is not cached applies only to its own attempt. A later one may be executed, but no Resume brings a member back.
+	isCached := e.Flags.Has(envelope.FlagNoted) && !a.IsUncached
 	isNoMember := q.Kind == envelope.Resume && a.Code == protocol.CodeNotFound
-	isOutcome := a.Code == protocol.CodeOK || e.Flags.Has(envelope.FlagNoted) || isNoMember
+	isOutcome := a.Code == protocol.CodeOK || isCached || isNoMember
 	if !isOutcome && e.Attempt != q.Attempt {
 		return
 	}

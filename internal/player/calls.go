@@ -486,7 +486,7 @@ func (p *Entity) sendAndCacheReply(o *openCall, a *part.Reply, hasChangedBefore 
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
 
-	if code.Class() == protocol.ClassRetry {
+	if code.Class() == protocol.ClassRetry || a.IsUncached && code != protocol.CodeOK {
 		s.replies.allowRetry(ref)
 		return
 	}

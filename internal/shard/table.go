@@ -64,6 +64,8 @@ type Table struct {
 	OwnerTerm     uint64             // the last Term in which any owner changed. Only such a change disturbs a running tally
 
 	IsCutOff bool // a node without a majority has derived this table locally: see CutOff
+
+	standIns PartitionSet // see HasStandIn
 }
 
 // Stage is how far a cluster has progressed since its bootstrap.
@@ -451,10 +453,15 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 			// A new term makes callers retry their pending calls.
 			cut.PartitionTerm[p] = t.Term
 			cut.OwnerTerm = t.Term
+			cut.standIns.Add(p)
 		}
 	}
 	return &cut
 }
+
+// HasStandIn reports whether the table is cut off, and a partition runs on another node than its agreed owner. Such a stand-in may lack
+// the owner's last changes, and all that it does is discarded.
+func (t *Table) HasStandIn(partition uint16) bool { return t.standIns.Has(partition) }
 
 // TableOf returns a table in which the first node owns all partitions, and the others are their copies.
 func TableOf(term uint64, nodes ...NodeID) *Table {

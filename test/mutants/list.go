@@ -606,6 +606,15 @@ var mutants = []mutant{
 		tests:   "TestSimPartition_HidesUnconfirmedRejection",
 	},
 	{
+		name:    "player-keeps-rejection-of-stand-in",
+		promise: "a call has one outcome",
+		file:    "internal/shard/table.go",
+		old:     "cut.standIns.Add(p)",
+		new:     "_ = p",
+		folder:  "test/sim",
+		tests:   "TestSimPartition_ForgetsRejectionOfStandIn",
+	},
+	{
 		name:    "rejection-ignores-stale-disk",
 		promise: "a call has one outcome",
 		file:    "internal/replica/staledisk.go",

@@ -101,6 +101,32 @@ func TestSimPartition_HidesRejectionOfRetry(t *testing.T) {
 	}
 }
 
+// A room executes a call, and then all nodes are cut off. The player's node stands in for the room, and rejects the retry. When the network
+// heals it drops that room, but keeps the player, who must not remember the rejection.
+func TestSimPartition_ForgetsRejectionOfStandIn(t *testing.T) {
+	seeds(t, 3, 20, func(w *world) {
+		w.buildCluster(3, 0, false, "files")
+		other := w.nodesExcept(w.ownerOf(envelope.RoomKey(shopRoom)))[0]
+		p := w.addPhone(w.nameOwnedBy("ann", other), shopRoom, 0)
+		p.connect(other)
+		w.run(5*time.Second, nil)
+
+		var got protocol.Code
+		p.call("bid", named{"vase"}, func(code protocol.Code, _ part.Payload) { got = code })
+		w.run(time.Second, func() bool { _, hasRun := w.bids.Load("vase"); return hasRun })
+		w.do("reset 1|2|3")
+		if !w.run(20*time.Second, func() bool { return p.retries >= 2 }) || got != "" {
+			w.fail("the cut-off node returned %q after %d retries, want only unavailable", got, p.retries)
+		}
+
+		w.do("mend")
+		w.run(time.Minute, func() bool { return got != "" })
+		if hasEffect := bytes.Contains(w.callAll("list", nil, p)[0], []byte("vase")); hasEffect != (got == protocol.CodeOK) {
+			w.fail("the call returned %q; it took effect: %v", got, hasEffect)
+		}
+	})
+}
+
 // The owner dies with a durable change that only its own disk has. Its successor rejects the retry, and then the power fails. The start
 // from files takes the highest version of all disks, which must be that of the rejection.
 func TestSimPowerCut_KeepsRejectionOfRetry(t *testing.T) {
