@@ -334,6 +334,9 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Repl
 
 	// A stand-in cannot know whether the agreed owner has executed the call, and the sender may outlast it. So nobody keeps its rejection.
 	a.IsUncached = a.Code != protocol.CodeOK && e.Attempt <= q.lastAtStandIn
+	if a.IsUncached && !r.IsUnderWay(q) { // the stand-in's time is over, and the next attempt is due
+		return
+	}
 
 	// A rejection that is not cached applies only to its own attempt. A later one may be executed, but no Resume brings a member back.
 	isCached := e.Flags.Has(envelope.FlagNoted) && !a.IsUncached

@@ -91,6 +91,32 @@ func TestRoomCall_NeverTimesOut(t *testing.T) {
 	})
 }
 
+// The network heals while a stand-in's rejection waits in the mailbox. The gateway may no longer hide it.
+func TestRoomCall_IgnoresRejectionOfFormerStandIn(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		owner := envelope.NodeID{Name: "owner"}
+		agreed := shard.TableOf(r.Table().Term, r.Self(), owner)
+		room := &agreed.Assignments[shard.PartitionOf("rooms/a")]
+		room.Replicas = []shard.Replica{{Member: 2, Role: shard.Owner}, {Member: 1, Role: shard.Copy}}
+		agreed.Seal()
+
+		r.SetTable(agreed.CutOff([]envelope.NodeID{r.Self()}))
+		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
+		rejection := r.routed()[0].Reply(part.Failed(protocol.CodeInvalid, -1, "no"))
+		rejection.Flags |= envelope.FlagNoted
+		r.SetTable(agreed)
+		r.Post(rejection)
+		if h := r.conn(1); len(h.replies) > 0 {
+			t.Fatalf("replies = %+v, want none before the owner has answered", h.replies)
+		}
+
+		time.Sleep(repeatDelay)
+		r.Post(notedReply(r.routed()[0]))
+		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeOK)
+	})
+}
+
 func TestDeferredCall_EndsWithFinalReply(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")

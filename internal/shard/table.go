@@ -460,7 +460,7 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 }
 
 // HasStandIn reports whether the table is cut off, and a partition runs on another node than its agreed owner. Such a stand-in may lack
-// the owner's last changes, and all that it does is discarded.
+// the owner's last changes, and what it does is discarded unless it becomes the agreed owner.
 func (t *Table) HasStandIn(partition uint16) bool { return t.standIns.Has(partition) }
 
 // TableOf returns a table in which the first node owns all partitions, and the others are their copies.
