@@ -171,9 +171,15 @@ func (r *Runtime) IsAwaitingResults() bool {
 
 // acknowledgeOutcomes answers an entity that has cached its replies to this entity's calls. It tells that entity which of the calls in ask
 // will never be retried, so that their replies can be dropped.
+//
+// A stand-in knows that only of the calls that began with it: the agreed owner sends its open calls again when the network has healed.
 func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
 	requester, hasClient := r.host.(Requester)
+	isStandIn := r.isStandIn()
 	refs := slices.DeleteFunc(ask.Refs, func(ref uint64) bool {
+		if isStandIn && r.isInherited(ask.Session, ref) {
+			return true
+		}
 		isOpen := slices.ContainsFunc(r.Requests(), func(q *Request) bool {
 			return q.Ref == ref && outcome.NameOf(&q.Envelope).Session == ask.Session
 		})
@@ -196,4 +202,12 @@ func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
 		r.addressByRoute(ack, by)
 		r.Outbox.RouteBehind(barrier, ack)
 	}
+}
+
+// isInherited reports whether another owner of this entity may have sent a call.
+func (r *Runtime) isInherited(session string, ref uint64) bool {
+	if requester, hasClient := r.host.(Requester); hasClient && session != "" {
+		return requester.IsInherited(session, ref)
+	}
+	return ref <= maxAgreedRef
 }

@@ -59,6 +59,8 @@ type Requester interface {
 	Answered(w *shard.Worker, q *Request, a part.Reply, flags envelope.Flags)
 	// MayRepeat reports whether the client of a session may still retry its call ref, which would make the entity send that call again.
 	MayRepeat(session string, ref uint64) bool
+	// IsInherited reports whether another owner of this entity may have sent a session's call ref.
+	IsInherited(session string, ref uint64) bool
 }
 
 // route is a path to another entity. Messages on one route arrive in order.
@@ -332,7 +334,7 @@ func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Repl
 		return
 	}
 
-	// A stand-in cannot know whether the agreed owner has executed the call, and the sender may outlast it. So nobody keeps its rejection.
+	// A stand-in cannot know whether the agreed owner has executed the call. The sender may outlast it, so it does not keep its rejection.
 	a.IsUncached = a.Code != protocol.CodeOK && e.Attempt <= q.lastAtStandIn
 	if a.IsUncached && !r.IsUnderWay(q) { // the stand-in's time is over, and the next attempt is due
 		return
@@ -373,6 +375,14 @@ func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Reply, fla
 	}
 }
 
+// maxAgreedRef is the highest ref of a part's call, unless a stand-in makes it. So a stand-in can tell its own calls from inherited ones.
+const maxAgreedRef = 1 << 62
+
+// isStandIn reports whether the entity runs on a node that is cut off, in place of its agreed owner.
+func (r *Runtime) isStandIn() bool {
+	return r.deps.Replica.Router.Table().HasStandIn(shard.PartitionOf(r.Key))
+}
+
 // sendCallOfPart carries out an EffectAsk.
 func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
 	if !r.HasRoomForRequest() {
@@ -382,7 +392,10 @@ func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) 
 
 	q := &Request{Envelope: r.envelopeForEffect(envelope.Call, p, effect), tag: effect.Name}
 	q.Payload = slices.Clone(q.Payload)
-	q.Ref = 1 + sched.Rand().Uint64N(1<<62)
+	q.Ref = 1 + sched.Rand().Uint64N(maxAgreedRef)
+	if r.isStandIn() {
+		q.Ref += maxAgreedRef
+	}
 	q.GiveUpAt = w.Now().Add(part.AskTimeout)
 	q.IsRead = true
 	q.IsStored = true

@@ -232,7 +232,7 @@ func (e *Envelope) Decode(b []byte) error {
 	e.Payload = d.readBytes()
 	e.Flags = Flags(d.readUint(math.MaxUint64))
 	e.Received = d.readUint(math.MaxUint64)
-	if d.remaining > 0 { // Frames and Out end here
+	if d.remaining > 0 { // Frames and Out usually end here
 		e.Offset = d.readUint(math.MaxUint64)
 		e.Hops = uint8(d.readUint(math.MaxUint8))
 		e.Ref = d.readUint(math.MaxUint64)

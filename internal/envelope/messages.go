@@ -11,7 +11,8 @@ import (
 
 // From a gateway to the entity of a player. The receiving node fills in Node.
 
-// NewFrames carries the CALL frames of one read from a socket. The gateway sets Received.
+// NewFrames carries the CALL frames of one read from a socket. The gateway sets Received. If nodes serve while they are cut
+// off, it also sets Ref, to the client's highest ref that the majority may have seen.
 func NewFrames(player string, conn uint64, frames []byte) Envelope {
 	return Envelope{Kind: Frames, Key: player, Conn: conn, Payload: frames}
 }

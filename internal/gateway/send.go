@@ -148,6 +148,9 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 		e.Term = sock.route.term
 		e.Link = uint32(sock.route.link) + 1
 		e.Received = g.clusterMillis(received)
+		if g.HasMajority != nil {
+			e.Ref = sock.doubts.upTo
+		}
 		if sock.isInPlay && len(frames) <= shard.MaxUrgentBytes && sock.urgentReads.Take(time.Now().UnixNano(), shard.HandRate) {
 			e.Flags |= envelope.FlagUrgent
 		}

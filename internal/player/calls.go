@@ -83,6 +83,7 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 
+	p.session.inherited.client = max(p.session.inherited.client, e.Ref)
 	call := &p.local.call
 	call.hasExpiredToken = e.Flags.Has(envelope.FlagExpired)
 	call.age = 0

@@ -21,6 +21,7 @@ type pendingHello struct {
 	conn       uint64
 	firstCheck uint64 // the number of the first check of its socket
 	frames     []byte // the client's calls that came after the HELLO
+	framesRef  uint64 // the Ref of their last envelope
 
 	hello *envelope.Envelope // with a payload of its own
 }
@@ -121,6 +122,7 @@ func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envel
 		return
 	}
 	pending.frames = append(pending.frames, e.Payload...)
+	pending.framesRef = e.Ref
 }
 
 // closeEarlierHellosAndRunCalls runs after a HELLO has taken over the session. It closes the connections whose HELLO came earlier and still
@@ -129,10 +131,10 @@ func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envel
 func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *envelope.Envelope) {
 	index := p.pendingHelloIndex(acceptedHello)
 	earlier := p.pendingHellos
-	var frames []byte
+	var accepted pendingHello
 	if index >= 0 {
 		earlier = p.pendingHellos[:index]
-		frames = p.pendingHellos[index].frames
+		accepted = p.pendingHellos[index]
 	}
 	for _, a := range earlier {
 		p.sendToConn(a.node, a.conn, envelope.FlagClose, wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeUnavailable,
@@ -144,9 +146,10 @@ func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *e
 		p.pendingHellos = nil
 	}
 
-	if len(frames) > 0 {
-		buffered := envelope.NewFrames(p.Key, acceptedHello.Conn, frames)
+	if len(accepted.frames) > 0 {
+		buffered := envelope.NewFrames(p.Key, acceptedHello.Conn, accepted.frames)
 		buffered.Node = acceptedHello.Node
+		buffered.Ref = accepted.framesRef
 		p.handleClientFrames(w, &buffered)
 	}
 }

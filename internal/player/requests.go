@@ -72,6 +72,26 @@ func (h host) MayRepeat(session string, ref uint64) bool {
 	return status == refNew
 }
 
+// inheritedRefs are the highest refs of a session that another owner of the player may have seen. They are not replicated.
+type inheritedRefs struct {
+	client   uint64 // raised by the gateway, see envelope.NewFrames
+	internal uint64 // see session.internalRefs
+}
+
+// IsInherited implements entity.Requester.
+func (h host) IsInherited(session string, ref uint64) bool {
+	switch s := h.player.session; {
+	case s == nil || s.id != session:
+		return true
+	case isCastRef(ref):
+		return ref-castRefBase <= s.inherited.internal
+	case membership.IsStateRef(ref):
+		return ref-stateRefBase <= s.inherited.internal
+	default:
+		return ref <= s.inherited.client
+	}
+}
+
 // sendLeaveToRoom tells a room that a session has left it.
 func (p *Entity) sendLeaveToRoom(w *shard.Worker, topic, session string) {
 	leave := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &membership.Leave{Session: session}), IsStored: true}

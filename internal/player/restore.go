@@ -131,6 +131,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) (hasReus
 		cache.raiseHighestRef(ref)
 		cache.removeRetryRef(ref)
 	}
+	s.inherited = inheritedRefs{client: cache.highestRef, internal: s.internalRefs}
 	return hasReusedOffsets
 }
 

@@ -67,7 +67,8 @@ type session struct {
 	matches          []string // the room of the latest "matched" push in each game; an expired token may still join it
 	closedRooms      closedRooms
 	views            []ownView
-	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
+	internalRefs     uint64 // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
+	inherited        inheritedRefs
 	callBucket       limit.Bucket   // counts all calls against shard.HandRate
 	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
 	historyTerm      uint64         // the partition's HistoryTerm when the session began, or when the own stream last jumped

@@ -615,6 +615,15 @@ var mutants = []mutant{
 		tests:   "TestSimPartition_ForgetsRejectionOfStandIn",
 	},
 	{
+		name:    "stand-in-acknowledges-inherited-call",
+		promise: "a player's command",
+		file:    "internal/entity/notes.go",
+		old:     "isStandIn := r.isStandIn()",
+		new:     "isStandIn := false",
+		folder:  "test/sim",
+		tests:   "TestSimPartition_StandInAcknowledgesNoInheritedCall",
+	},
+	{
 		name:    "rejection-ignores-stale-disk",
 		promise: "a call has one outcome",
 		file:    "internal/replica/staledisk.go",

@@ -86,6 +86,11 @@ func (w *world) shop() game.Game {
 			game.On("bid", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
 				return w.bid(e, &c.Context, in.Name)
 			}, game.Anyone),
+			game.On("wish", func(e *effects, _ *game.RoomContext, in named) (game.None, error) { // it is not durable
+				w.bids.Store(in.Name, true)
+				e.Names = append(e.Names, in.Name)
+				return game.None{}, nil
+			}, game.Anyone),
 			game.On("order", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
 				e.record(&c.Context, in.Name)
 				c.Ask(game.Address{Player: "supplier", Topic: shopPurse}, "stock", errand{Caller: c.Defer()})

@@ -60,7 +60,7 @@ type world struct {
 	guesses     forks    // when a live node may have been declared dead, which allows stale reads
 	hasOutages  bool     // a fault other than a graceful stop was injected, so an entity may be unreachable for long
 	letters     sync.Map // the names of the calls whose task "mail" has run
-	bids        sync.Map // the names of the calls "bid" and "offer" that have run
+	bids        sync.Map // the names of the calls "bid", "offer" and "wish" that have run
 	database    *storetest.Memory
 	disks       []*disk // indexed by slot
 	isDirect    bool    // no detour is ever established, so two nodes can each reach a third and not one another
