@@ -239,6 +239,7 @@ func (w *world) judge() {
 		wrong = w.wrong()
 		if wrong == "" || w.failed {
 			w.checkSockets()
+			w.settle() // a slow disk can be noticed only now, and a spare's memory is old until it is a copy again
 			w.checkPersisted()
 			w.checkConnections()
 			return
