@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/base/timing"
 	"gamed/internal/testkit"
 	"gamed/internal/wire"
 	"gamed/protocol"
@@ -74,19 +75,34 @@ func (p *peer) frameOrEnd() []byte {
 	}
 }
 
-func TestWelcome_Missing(t *testing.T) {
-	h := newEcho()
-	h.mute = func(*Conn) bool { return true }
-	s := start(t, h, nil)
-	p := dial(t, s)
-	p.send(helloFrame("ann"))
-	expectTimeout(t, h.only(t), s.opt.WelcomeTimeout)
+// A large room can need minutes for the resumes of all its members.
+func TestLogin_WaitsForWelcomeWithoutDeadline(t *testing.T) {
+	t.Parallel()
+	const queueTime = 10 * time.Minute
+	for _, wantsPulse := range []bool{false, true} {
+		h := slowLogin{newEcho(), make(chan *Conn, 1)}
+		s := start(t, h, nil)
+		p := dial(t, s)
+		p.send(wire.AppendHello(nil, wire.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: wantsPulse}))
+		c := <-h.hellos
 
-	if g := p.expectGoaway(protocol.CodeUnavailable); g.RetryMS < retrySoon || g.RetryMS >= 2*retrySoon {
-		t.Fatalf("RetryMS = %d, want in [retrySoon, 2*retrySoon)", g.RetryMS)
-	}
-	if r := h.reason(t); r != Reason(protocol.CodeUnavailable) {
-		t.Fatalf("close reason = %v, want unavailable", r)
+		for waited := time.Duration(0); waited < queueTime; waited += timing.ClientHeartbeat {
+			before := value(t, s.metrics.pulses)
+			s.clock.advance(timing.ClientHeartbeat)
+			pulses := int(value(t, s.metrics.pulses) - before)
+			if c.isClosing() || (pulses > 0) != wantsPulse {
+				t.Fatalf("after %v: closed = %t with %d new pulses, want an open socket with pulses = %t", waited, c.isClosing(), pulses, wantsPulse)
+			}
+			for range pulses {
+				p.expectPulse(0)
+			}
+		}
+
+		c.Welcome(welcomeFrame("ann"))
+		if _, ok := wire.ParseWelcome(p.frame()); !ok {
+			t.Fatal("the next frame is no WELCOME")
+		}
+		expectTimeout(t, c, 2*s.opt.Heartbeat) // a client that has vanished meanwhile is noticed now
 	}
 }
 

@@ -180,7 +180,6 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h wire.Hello, code protocol.Co
 	}
 
 	c.srv.arrivals.remove(c)
-	c.srv.clock.scheduleCheck(c, in.now+int64(c.srv.opt.WelcomeTimeout))
 	c.srv.handler.Hello(c, h)
 }
 

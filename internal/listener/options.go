@@ -106,12 +106,11 @@ type Options struct {
 	// Accounts serves POST /account/link and /account/erase, which count against GuestRate. nil: both are forbidden.
 	Accounts routes.Accounts
 
-	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included, without the time in the node's queues
-	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
-	Heartbeat      time.Duration // after this idle time the server sends PING; after twice as long it closes the connection
-	WriteTimeout   time.Duration // how long the send queue may make no progress
-	IdleWord       time.Duration // idle timeout for clients that type text commands (word mode)
-	FrameTimeout   time.Duration // from the first byte of a frame to its last
+	HelloTimeout time.Duration // from accept to the end of HELLO, TLS handshake included, without the time in the node's queues
+	Heartbeat    time.Duration // after this idle time the server sends PING; after twice as long it closes the connection
+	WriteTimeout time.Duration // how long the send queue may make no progress
+	IdleWord     time.Duration // idle timeout for clients that type text commands (word mode)
+	FrameTimeout time.Duration // from the first byte of a frame to its last
 
 	SendQueueBytes int // limit of a send queue, or of one topic queue in it; a droppable or replaceable push counts 256 bytes extra
 	SendBuffer     int // size of the kernel's send buffer for each socket, in bytes; negative: the kernel decides
@@ -147,7 +146,7 @@ func (o *Options) maxDroppableBytes() int { return o.SendQueueBytes / 2 }
 // DefaultOptions returns the defaults of the player port. Addr is empty.
 func DefaultOptions() Options {
 	return Options{
-		HelloTimeout: 5 * time.Second, WelcomeTimeout: 30 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
+		HelloTimeout: 5 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
 		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, SendQueueBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
 		MaxConns: defaultMaxConns(), PerAddrConns: 1000, PerAddrRate: 200, Loops: defaultLoopCount(),
 		AcceptRate: max(10_000, 2500*runtime.GOMAXPROCS(0)), GuestRate: 10,
@@ -175,7 +174,6 @@ func (o *Options) validate() error {
 
 	return cmp.Or(
 		checkNotNegative("HelloTimeout", o.HelloTimeout),
-		checkNotNegative("WelcomeTimeout", o.WelcomeTimeout),
 		checkNotNegative("Heartbeat", o.Heartbeat),
 		checkNotNegative("WriteTimeout", o.WriteTimeout),
 		checkNotNegative("IdleWord", o.IdleWord),
@@ -203,7 +201,6 @@ func checkNotNegative[T int | time.Duration](field string, value T) error {
 func (o *Options) applyDefaults() {
 	d := DefaultOptions()
 	o.HelloTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout)
-	o.WelcomeTimeout = cmp.Or(o.WelcomeTimeout, d.WelcomeTimeout)
 	o.WriteTimeout = cmp.Or(o.WriteTimeout, d.WriteTimeout)
 	o.FrameTimeout = cmp.Or(o.FrameTimeout, d.FrameTimeout)
 	o.Heartbeat = cmp.Or(o.Heartbeat, d.Heartbeat)

@@ -27,7 +27,7 @@ import (
 // valid HELLO.
 type Handler interface {
 	// Hello starts a connection. Version, name and token have been validated. h may be retained. Reply with c.Welcome or c.Goaway, now or
-	// later.
+	// later. The connection has no deadline until then, so the handler must end a login that cannot succeed.
 	Hello(c *Conn, h wire.Hello)
 	// Frames delivers one or more complete, validated CALL frames, each with a length prefix. They may arrive before WELCOME. batch is
 	// valid only during the call.
@@ -241,21 +241,23 @@ func (s *Server) listConns() []*Conn {
 // enforceDeadlines is called by the timer wheel. It enforces the deadlines of a connection and returns when to check again.
 func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
 	next := s.enforcePhaseDeadline(c, now)
-	if by := c.enforceWriteDeadline(now); by > 0 && next > 0 {
-		next = min(next, by)
-	}
-	if by := c.sendPulseIfDue(); by > 0 && next > 0 {
-		next = min(next, by)
-	}
+	next = earlierCheck(next, c.enforceWriteDeadline(now))
+	next = earlierCheck(next, c.sendPulseIfDue())
 
-	switch by := c.readerWakeupAt.Load(); {
-	case by == 0:
-	case now >= by: // the reader has waited long enough
+	wakeupAt := c.readerWakeupAt.Load()
+	if wakeupAt != 0 && now >= wakeupAt { // the reader has waited long enough
 		c.wakeReader()
-	case next == 0 || by < next:
-		next = by
+		return next
 	}
-	return next
+	return earlierCheck(next, wakeupAt)
+}
+
+// earlierCheck returns the earlier of two times at which to check a connection. 0 means never.
+func earlierCheck(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // enforcePhaseDeadline enforces the deadlines of the connection's phase and returns when to check again; 0: the phase needs no further
@@ -267,8 +269,8 @@ func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 	case phaseHello, phaseHTTP, phaseHTTPIdle:
 		return s.enforceArrivalDeadlines(c, current, now)
 	case phaseLogin:
-		return c.closeIfOverdue(lastFrameAt+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner "+
-			"did not respond")
+		// A login has no deadline. Its client would only queue another one behind it, and in a long queue every reply would be for a
+		// closed socket. The handler ends a login that cannot succeed. See docs/adr/0201.
 	case phaseLive:
 		return s.pingOrCloseIfIdle(c, now, lastFrameAt)
 	case phaseClosing, phaseClosed:

@@ -830,4 +830,13 @@ var mutants = []mutant{
 		folder:  "internal/player",
 		tests:   "TestExpiredToken_CannotQueue",
 	},
+	{
+		name:    "queued-login-times-out",
+		promise: "A show is fair",
+		file:    "internal/listener/server.go",
+		old:     "	case phaseLogin:\n",
+		new:     "	case phaseLogin:\nreturn s.pingOrCloseIfIdle(c, now, lastFrameAt)\n",
+		folder:  "internal/listener",
+		tests:   "TestLogin_WaitsForWelcomeWithoutDeadline",
+	},
 }
