@@ -55,9 +55,11 @@ func TestCrowd_PlaysShow(t *testing.T) {
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, crowdQuestions), Prize: 1e6,
 		Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}.Payload(), nil)
 
+	players, killPlayers := context.WithCancel(t.Context())
+	defer killPlayers()
 	var blocks []*bufio.Scanner
 	for i, node := range nodes.Names() {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestCrowd_Subprocess$")
+		cmd := exec.CommandContext(players, os.Args[0], "-test.run=^TestCrowd_Subprocess$")
 		cmd.Stderr = os.Stderr
 		cmd.Env = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", nodes.Process(node).Players),
 			fmt.Sprint("GAMED_BLOCK_SIZE=", crowdSize/4))
@@ -90,11 +92,15 @@ func TestCrowd_PlaysShow(t *testing.T) {
 	end := host.await("over")
 	t.Logf("the winners came after %v", time.Since(begun))
 
+	const cardsTimeout = 3 * time.Minute
+	defer time.AfterFunc(cardsTimeout, killPlayers).Stop() // that ends a Scan
 	cards := map[string]card{}
 	for _, b := range blocks {
 		for range crowdSize / 4 {
 			var c card
-			b.Scan()
+			if !b.Scan() {
+				t.Fatalf("got %d cards within %v of the winners, want %d", len(cards), cardsTimeout, crowdSize)
+			}
 			if json.Unmarshal(b.Bytes(), &c) != nil {
 				t.Fatalf("player subprocess printed %q, want a card in JSON", b.Text())
 			}
@@ -266,26 +272,56 @@ func (mine *card) play(m member, pushes <-chan client.Push) {
 	var fetches sync.WaitGroup
 	defer fetches.Wait()
 
-	q := 0
+	answered := 0
 	for p := range pushes {
-		switch p.Event {
-		case "question":
-			q++
-			if q == 1 {
-				time.AfterFunc(tier.Draw(time.Minute, "chat", m.Player()), m.chat)
-			}
-			mine.answer(m, q)
-		case "winners":
+		question, isOver := m.readProgress(p)
+		switch {
+		case isOver:
 			mine.fetchRank(m)
 			return
+		case question.Q > answered:
+			if answered == 0 {
+				time.AfterFunc(tier.Draw(time.Minute, "chat", m.Player()), m.chat)
+			}
+			answered = question.Q
+			mine.answer(m, question.Q, time.Duration(question.ClosesInMS)*time.Millisecond)
 		default:
 			fetches.Go(func() { new(card).fetchRank(m) })
 		}
 	}
 }
 
-func (mine *card) answer(m member, q int) {
-	time.Sleep(tier.Draw(crowdSeconds*time.Second*3/4, "delay", m.Player(), q))
+// shownQuestion is the part of a question that the crowd reads.
+type shownQuestion struct {
+	Q          int
+	ClosesInMS int64 `msgpack:"closes_in_ms"`
+}
+
+// readProgress returns the question that a push shows, if any. A player who had to reconnect may get "state" instead of the other pushes.
+func (m member) readProgress(p client.Push) (question shownQuestion, isOver bool) {
+	var err error
+	switch p.Event {
+	case "winners":
+		isOver = true
+	case "question":
+		err = p.Payload.Decode(&question)
+	case "state":
+		var state struct {
+			Phase    string
+			Question shownQuestion
+		}
+		err = p.Payload.Decode(&state)
+		question, isOver = state.Question, state.Phase == "over"
+	}
+
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "%s, push %s: %v\n", m.Player(), p.Event, err)
+	}
+	return question, isOver
+}
+
+func (mine *card) answer(m member, q int, timeLeft time.Duration) {
+	time.Sleep(min(tier.Draw(crowdSeconds*time.Second*3/4, "delay", m.Player(), q), timeLeft*3/4))
 	choice := max(0, tier.Draw(7, "choice", m.Player(), q)-3)
 	begun := time.Now()
 	if _, err := m.Call(m.t.Context(), topic, "answer", map[string]int{"q": q, "choice": choice}); err != nil {
