@@ -18,6 +18,7 @@ import (
 
 	"gamed/internal/base/limit"
 	"gamed/internal/base/sched"
+	"gamed/internal/base/timing"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/entity/audit"
 	"gamed/internal/envelope"
@@ -117,7 +118,12 @@ type pendingHello struct {
 	envelope.Envelope
 	receivedAt time.Time
 	timer      resend.Timer
+	timeout    resend.Timeout
 }
+
+// loginQueues is how many queues in a row a login may have to wait in: two for HELLO and the check of its socket, and two for each four
+// rooms that it resumes. A login that timed out in a queue would only be followed by another one. See docs/adr/0201.
+const loginQueues = 16
 
 // New returns a gateway without sockets. links returns the number of the current mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
@@ -163,12 +169,13 @@ func (g *Gateway) Hello(c Conn, h wire.Hello) {
 		e.Flags |= envelope.FlagText
 	}
 
+	timeout := resend.NewTimeout(now.Add(timing.LoginTimeout), loginQueues)
 	sock := &socket{
 		conn:       CorkedConn{Conn: c},
 		id:         c.ID(),
 		key:        key,
 		partition:  shard.PartitionOf(key),
-		hello:      &pendingHello{Envelope: e, receivedAt: now},
+		hello:      &pendingHello{Envelope: e, receivedAt: now, timeout: timeout},
 		hasBacklog: true,
 		doubts:     doubtfulCalls{highestRef: h.Ref, upTo: h.Ref},
 	}

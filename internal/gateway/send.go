@@ -208,6 +208,9 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	case sock.hasBacklog && now.Sub(h.receivedAt) > timing.HelloWithoutOwner:
 		sock.hello = nil
 		sock.conn.Goaway(protocol.CodeUnavailable, "the player's owner cannot be reached", 1000)
+	case h.timeout.HasExpired(now, g.Sender.Prober):
+		sock.hello = nil
+		sock.conn.Goaway(protocol.CodeUnavailable, "the player's owner did not respond", 1000)
 	case h.timer.IsDue(now, g.pathOf(envelope.Hello, sock)):
 		sock.markAllLost()
 	}

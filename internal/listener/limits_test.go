@@ -75,7 +75,7 @@ func (p *peer) frameOrEnd() []byte {
 	}
 }
 
-// A large room can need minutes for the resumes of all its members.
+// A large room can need minutes for the resumes of all its members. Only the handler knows whether a login is still queued.
 func TestLogin_WaitsForWelcomeWithoutDeadline(t *testing.T) {
 	t.Parallel()
 	const queueTime = 10 * time.Minute

@@ -27,7 +27,7 @@ import (
 // valid HELLO.
 type Handler interface {
 	// Hello starts a connection. Version, name and token have been validated. h may be retained. Reply with c.Welcome or c.Goaway, now or
-	// later. The connection has no deadline until then, so the handler must end a login that cannot succeed.
+	// later. The connection has no deadline until then, so the handler must end a login that is stuck.
 	Hello(c *Conn, h wire.Hello)
 	// Frames delivers one or more complete, validated CALL frames, each with a length prefix. They may arrive before WELCOME. batch is
 	// valid only during the call.
@@ -269,8 +269,7 @@ func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 	case phaseHello, phaseHTTP, phaseHTTPIdle:
 		return s.enforceArrivalDeadlines(c, current, now)
 	case phaseLogin:
-		// A login has no deadline. Its client would only queue another one behind it, and in a long queue every reply would be for a
-		// closed socket. The handler ends a login that cannot succeed. See docs/adr/0201.
+		// Only the handler can tell a login that is queued from one that is stuck, so it has the timeout.
 	case phaseLive:
 		return s.pingOrCloseIfIdle(c, now, lastFrameAt)
 	case phaseClosing, phaseClosed:

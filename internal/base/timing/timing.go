@@ -32,6 +32,7 @@ const (
 const (
 	CallWithoutOwner  = 4 * time.Second  // how long a message waits for an owner, its lease or its table
 	HelloWithoutOwner = 5 * time.Second  // how long a login waits for the owner of the player, or of a room
+	LoginTimeout      = 30 * time.Second // after this time without WELCOME a login fails, unless it may still be queued
 	CallTimeout       = 10 * time.Second // after this time without a reply the client gets unavailable, and retries
 	RetryGrace        = 2 * time.Second  // the time that clients get for that retry
 )

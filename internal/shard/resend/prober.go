@@ -96,6 +96,24 @@ func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTr
 	return 0, false
 }
 
+// checkLinkedNodes is check for this node, and all others to which it has a link. The table of a node that the cluster has left out may
+// list a dead node for ever.
+func (p *Prober) checkLinkedNodes(number uint64) (hasPassed bool) {
+	if p == nil {
+		return true
+	}
+
+	self := p.router.Self()
+	_, hasPassed = p.check(self, "", number)
+	for _, node := range p.router.Table().Nodes {
+		if node != self && p.link(node) != 0 {
+			_, hasReturned := p.check(node, "", number)
+			hasPassed = hasPassed && hasReturned
+		}
+	}
+	return hasPassed
+}
+
 func (p *Prober) peerOf(node envelope.NodeID) *peer {
 	if p.peers[node] == nil {
 		table := p.router.Table()

@@ -7,6 +7,7 @@
 //   - otherwise after its backoff and the return of a probe that left after the message, as in TCP's RACK (RFC 8985).
 //
 // A probe passes the same queues as the message and its reply. All timers of a node share the probes of one [Prober].
+// A [Timeout] uses them to decide when to give up.
 // docs/how-it-works/overload.md has the whole picture.
 package resend
 
