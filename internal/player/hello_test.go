@@ -23,6 +23,26 @@ func (r *rig) helloWith(conn uint64, session string, h wire.Hello) heard {
 	return got
 }
 
+// If the oldest HELLO were only forgotten, the confirmation of its socket would push out the next one, and so on. Idle sockets would
+// then keep two nodes busy.
+func TestHello_BeyondLimitClosesOldest(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		const oldest = 2
+		newest := oldest + uint64(maxPendingHellos.Value())
+		for conn := uint64(oldest); conn <= newest; conn++ {
+			r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Role: part.AnyRole, Payload: helloPayload(wire.Hello{})})
+		}
+
+		if h := r.conn(oldest); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable {
+			t.Errorf("the oldest waiting connection got %+v, want GOAWAY unavailable", h)
+		}
+		if h := r.conn(oldest + 1); h.goaway != nil {
+			t.Errorf("the next one got %+v, want it to wait", h.goaway)
+		}
+	})
+}
+
 // An app that follows our example retries its pending deposit after a reconnect. If its session is gone, no node knows whether the
 // deposit was made, so it must not be executed again.
 func TestSession_LossReexecutesNothing(t *testing.T) {

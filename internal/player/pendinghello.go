@@ -34,7 +34,7 @@ const (
 	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are buffered for each pending HELLO
 )
 
-// maxPendingHellos limits the pending HELLOs of a player. Gateways resend those that are dropped.
+// maxPendingHellos limits the pending HELLOs of a player. Beyond it, the connection of the oldest is closed.
 var maxPendingHellos = knob.New("player: pending logins", 8, 1)
 
 // rejectIfOutdatedHello rejects a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
@@ -65,6 +65,7 @@ func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, 
 		return false
 	case i < 0: // otherwise the HELLO is a duplicate of a pending one: the check or its reply may be lost, so it is resent below
 		if maxPendingHellos.IsReached(len(p.pendingHellos)) {
+			p.rejectPendingHello(&p.pendingHellos[0])
 			p.pendingHellos = slices.Delete(p.pendingHellos, 0, 1)
 		}
 		hello := *e
@@ -125,6 +126,12 @@ func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envel
 	pending.framesRef = e.Ref
 }
 
+// rejectPendingHello closes the connection of a HELLO that gives way to a later one. Its client may try again.
+func (p *Entity) rejectPendingHello(pending *pendingHello) {
+	p.sendToConn(pending.node, pending.conn, envelope.FlagClose, wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeUnavailable,
+		Reason: "the player logged in on another connection at the same time: send hello again", RetryMS: 100}))
+}
+
 // closeEarlierHellosAndRunCalls runs after a HELLO has taken over the session. It closes the connections whose HELLO came earlier and still
 // waits, and runs the calls that were buffered for the new connection. HELLOs may arrive in a different order than their sockets were
 // opened. So the closed connections are told to resend HELLO: the client does so on the socket that is still open.
@@ -136,9 +143,8 @@ func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *e
 		earlier = p.pendingHellos[:index]
 		accepted = p.pendingHellos[index]
 	}
-	for _, a := range earlier {
-		p.sendToConn(a.node, a.conn, envelope.FlagClose, wire.AppendGoaway(nil, wire.Goaway{Code: protocol.CodeUnavailable,
-			Reason: "the player logged in on another connection at the same time: send hello again", RetryMS: 100}))
+	for i := range earlier {
+		p.rejectPendingHello(&earlier[i])
 	}
 
 	p.pendingHellos = p.pendingHellos[max(len(earlier), index+1):]
