@@ -44,6 +44,7 @@ type client struct {
 	busy      uint64    // the last call that hit a full queue; its rejection may hit one too
 	swallowed []uint64  // the chat messages that a room has rejected without its player learning that
 	isVisitor bool      // it sends BYE after its calls, and reconnects later
+	isPatient bool      // it waits for WELCOME while its node runs, as the libraries do. The others log in again after 6 s
 	deposits  int64     // number of acknowledged deposits
 	unknown   int64     // deposits whose session was lost before their reply
 
@@ -187,7 +188,7 @@ func (c *client) act() {
 	if k.node.runs() {
 		c.read()
 	}
-	if len(c.open) == 0 && k.welcomed && k.node.runs() {
+	if mayBeSilent := k.welcomed && len(c.open) == 0 || !k.welcomed && c.isPatient; mayBeSilent && k.node.runs() {
 		k.heard = w.now()
 	}
 

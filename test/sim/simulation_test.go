@@ -152,7 +152,7 @@ func (w *world) addNode() *node {
 // addClient adds a client that has money.
 func (w *world) addClient(name string) *client {
 	c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: name, heard: map[string]uint64{},
-		words: map[string]bool{}, answers: map[string]protocol.Code{}}
+		words: map[string]bool{}, answers: map[string]protocol.Code{}, isPatient: len(w.clients)%2 == 1}
 	c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
 	w.clients = append(w.clients, c)
 	return c
