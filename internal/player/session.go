@@ -535,7 +535,7 @@ func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 		i++
 	}
 
-	if s.conn == 0 && !s.expiresAt.IsZero() && !s.expiresAt.After(now) {
+	if s.conn == 0 && !s.expiresAt.IsZero() && !s.expiresAt.After(w.BatchTime()) {
 		if p.mayBeAcrossNetworkSplit(s.node) {
 			s.expiresAt = now.Add(p.deps.SessionTTL)
 			return

@@ -431,6 +431,28 @@ func TestSession_OutlivesSocketByTTL(t *testing.T) {
 	})
 }
 
+// The HELLO comes in time, and waits behind a long batch. A room that ticks in that batch advances the worker's time beyond the TTL.
+func TestSession_OutlivesTTLWhileHelloIsQueued(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		time.Sleep(time.Minute - 100*time.Millisecond)
+
+		r.WithEntity(func(w *shard.Worker, _ shard.Entity) {
+			hello := envelope.Envelope{Kind: envelope.Hello, Key: ann, Partition: shard.PartitionOf(ann), Conn: 2, Node: far, Session: session,
+				Role: part.AnyRole, Payload: helloPayload(wire.Hello{})}
+			if err := r.Workers.Post(&hello); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(200 * time.Millisecond)
+			w.AdvanceNow(w.ReadClock())
+		})
+		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
+			t.Fatalf("WELCOME = %+v, want a resume", h.welcome)
+		}
+	})
+}
+
 // wantHeard checks the notifications that ann's part has recorded. It calls over connection conn, or in a new session if conn is 0.
 func (r *rig) wantHeard(conn, ref uint64, want string) {
 	r.t.Helper()

@@ -32,10 +32,11 @@ type Worker struct {
 	byPartition   partitionIndex
 	wakes         wakeHeap
 	now           time.Time
-	running       *entitySlot  // the entity that is running; nil: none
-	handlerExited bool         // a handler ended the goroutine with runtime.Goexit: not the worker's fault, so it gets a new goroutine
-	entityCount   atomic.Int64 // len(slots)
-	dedicatedKey  string       // PerPlayer: the key of its only entity
+	advancedBy    time.Duration // how far AdvanceNow has moved now in the current batch
+	running       *entitySlot   // the entity that is running; nil: none
+	handlerExited bool          // a handler ended the goroutine with runtime.Goexit: not the worker's fault, so it gets a new goroutine
+	entityCount   atomic.Int64  // len(slots)
+	dedicatedKey  string        // PerPlayer: the key of its only entity
 	parked        leaseWaitQueue
 	loads         map[string]*[]mailboxItem // the messages that wait for entities that are being read from the store
 	lastSweepAt   time.Time
@@ -93,7 +94,14 @@ func (w *Worker) ReadClock() time.Time {
 }
 
 // AdvanceNow makes Now return a result of ReadClock for the rest of the batch.
-func (w *Worker) AdvanceNow(now time.Time) { w.now = now }
+func (w *Worker) AdvanceNow(now time.Time) {
+	w.advancedBy += now.Sub(w.now)
+	w.now = now
+}
+
+// BatchTime is Now without the effect of AdvanceNow. When an entity is woken, only the messages that came before this time are handled. So
+// a deadline for a message must be compared with it.
+func (w *Worker) BatchTime() time.Time { return w.now.Add(-w.advancedBy) }
 
 // minWakeDelay is the shortest time until a wake-up. Without it, an entity that asks for a time in the past would keep the worker busy
 // forever.
@@ -140,6 +148,7 @@ func (w *Worker) run() {
 	for ok := true; ok; {
 		began := time.Now()
 		w.now = began
+		w.advancedBy = 0
 		if w.handleBatchAndTimers() {
 			return
 		}
