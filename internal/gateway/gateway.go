@@ -116,9 +116,9 @@ type socket struct {
 // pendingHello is a HELLO without a reply.
 type pendingHello struct {
 	envelope.Envelope
-	receivedAt time.Time
-	timer      resend.Timer
-	timeout    resend.Timeout
+	dueSince time.Time // when HELLO was received, or a loss probe last made it due
+	timer    resend.Timer
+	timeout  resend.Timeout
 }
 
 // loginQueues is how many queues in a row a login may have to wait in: two for HELLO and the check of its socket, and two for each four
@@ -175,7 +175,7 @@ func (g *Gateway) Hello(c Conn, h wire.Hello) {
 		id:         c.ID(),
 		key:        key,
 		partition:  shard.PartitionOf(key),
-		hello:      &pendingHello{Envelope: e, receivedAt: now, timeout: timeout},
+		hello:      &pendingHello{Envelope: e, dueSince: now, timeout: timeout},
 		hasBacklog: true,
 		doubts:     doubtfulCalls{highestRef: h.Ref, upTo: h.Ref},
 	}

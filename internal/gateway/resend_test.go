@@ -84,3 +84,22 @@ func TestGone_IsResentUntilConfirmed(t *testing.T) {
 	r.g.Sweep(time.Now().Add(time.Minute))
 	r.want("the owner has confirmed", "")
 }
+
+// A login whose resume waits in a long queue repeats its HELLO every few seconds. It must not lose its place if one of them meets a full
+// lane.
+func TestLogin_OutlastsFullLane(t *testing.T) {
+	r := &slowRelays{rig: &rig{t: t, link: 1}}
+	router := shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r.rig, rigMesh{r.rig})
+	r.g = New(router, clock.New(), func(shard.NodeID) uint64 { return r.link })
+	r.owner(ownerA)
+	r.g.Hello(r, wire.Hello{})
+	r.want("the login", "a:hello")
+
+	r.isFull = true
+	dueAt := time.Now().Add(2 * timing.HelloWithoutOwner)
+	r.g.Sweep(dueAt)
+	r.g.Sweep(dueAt.Add(timing.HelloWithoutOwner))
+	r.want("the lane is full", "")
+	r.g.Sweep(dueAt.Add(timing.HelloWithoutOwner + time.Millisecond))
+	r.want("the lane stays full", "goaway:unavailable")
+}

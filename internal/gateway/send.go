@@ -205,13 +205,16 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	switch h := sock.hello; {
 	case h == nil:
 		sock.hasBacklog = sock.hasBacklog || sock.calls.detectLoss(now, g.pathOf(envelope.Frames, sock))
-	case sock.hasBacklog && now.Sub(h.receivedAt) > timing.HelloWithoutOwner:
+	case sock.hasBacklog && now.Sub(h.dueSince) > timing.HelloWithoutOwner:
 		sock.hello = nil
 		sock.conn.Goaway(protocol.CodeUnavailable, "the player's owner cannot be reached", 1000)
 	case h.timeout.HasExpired(now, g.Sender.Prober):
 		sock.hello = nil
 		sock.conn.Goaway(protocol.CodeUnavailable, "the player's owner did not respond", 1000)
 	case h.timer.IsDue(now, g.pathOf(envelope.Hello, sock)):
+		if !sock.hasBacklog {
+			h.dueSince = now
+		}
 		sock.markAllLost()
 	}
 	g.flush(sock)
