@@ -21,10 +21,9 @@ import (
 // All members of a room lose their sockets at once, and the room needs a long time for their resumes. If a login gave up meanwhile, the
 // room would still execute its resume, and the next login would queue behind that. From a certain length on, such a queue only grows.
 func TestReconnectStorm_ResumesEachMemberOnce(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	const topic, members = "hall:a", 500
-	queueTime := tier.Pick(0, 40*time.Second, 100*time.Second)
+	queueTime := tier.Pick(45*time.Second, 45*time.Second, 100*time.Second)
 
 	type hall struct{}
 	var replays atomic.Int64

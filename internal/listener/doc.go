@@ -20,8 +20,9 @@
 // or replaced by a newer push. After [Conn.Interleave] only the frames of one topic keep their order.
 //
 // A slow or hostile client hurts only itself. Every length is checked before memory is allocated for it. Every wait for the client has a
-// deadline: the whole HELLO, one frame, idle time, blocked writes. Every count has a limit. A connection closes exactly once, with a
-// [Reason]. If the client can still read, it gets GOAWAY first, and a moment to read it before the socket closes.
+// deadline: the whole HELLO, one frame, idle time, blocked writes. Between HELLO and WELCOME, the handler's timeout takes their place.
+// Every count has a limit. A connection closes exactly once, with a [Reason]. If the client can still read, it gets GOAWAY first, and a
+// moment to read it before the socket closes.
 //
 // # Goroutines
 //

@@ -2,6 +2,7 @@ package resend
 
 import (
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,6 +46,13 @@ type Prober struct {
 
 	mu    sync.Mutex
 	peers map[envelope.NodeID]*peer
+	all   allNodes
+}
+
+// allNodes caches the result of probeAll.
+type allNodes struct {
+	passed     uint64
+	validUntil time.Duration
 }
 
 type peer struct {
@@ -79,7 +87,13 @@ func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTr
 	if target.returned.Number >= number && !target.returned.Skipped.Has(key) {
 		return target.roundTrip, true
 	}
+	p.sendIfDue(node)
+	return 0, false
+}
 
+// sendIfDue sends a node a probe, unless the last one is too recent. p.mu is held.
+func (p *Prober) sendIfDue(node envelope.NodeID) *peer {
+	target := p.peerOf(node)
 	interval := minProbeInterval
 	link := p.link(node)
 	if target.sent.Number > target.returned.Number && link == target.link { // only probes repeat on time alone
@@ -93,25 +107,32 @@ func (p *Prober) check(node envelope.NodeID, key string, number uint64) (roundTr
 			target.link = link
 		}
 	}
-	return 0, false
+	return target
 }
 
-// checkLinkedNodes is check for this node, and all others to which it has a link. The table of a node that the cluster has left out may
-// list a dead node for ever.
-func (p *Prober) checkLinkedNodes(number uint64) (hasPassed bool) {
+// probeAll returns a number such that this node, and each other to which it has a link, has returned a probe of at least that number. It
+// also has further probes sent. Nodes without a link do not count: the table of a node that was left out may list a dead one for ever.
+func (p *Prober) probeAll() (passed uint64) {
 	if p == nil {
-		return true
+		return math.MaxUint64
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Since(p.epoch)
+	if now < p.all.validUntil { // a hundred thousand logins may ask
+		return p.all.passed
 	}
 
 	self := p.router.Self()
-	_, hasPassed = p.check(self, "", number)
+	passed = p.sendIfDue(self).returned.Number
 	for _, node := range p.router.Table().Nodes {
 		if node != self && p.link(node) != 0 {
-			_, hasReturned := p.check(node, "", number)
-			hasPassed = hasPassed && hasReturned
+			passed = min(passed, p.sendIfDue(node).returned.Number)
 		}
 	}
-	return hasPassed
+	p.all = allNodes{passed: passed, validUntil: now + minProbeInterval}
+	return passed
 }
 
 func (p *Prober) peerOf(node envelope.NodeID) *peer {

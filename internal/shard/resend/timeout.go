@@ -7,8 +7,8 @@ import (
 )
 
 // Timeout ends the wait for a reply that passes many queues in a row, such as WELCOME. After its deadline, a number of probes must pass
-// all queues of the cluster, one after another. So it expires soon after the deadline while the queues are short, and never while the reply
-// is still queued. A Timeout is not safe for concurrent use.
+// all queues of the cluster, one after another. So it expires soon after the deadline while the queues are short, and not while the reply
+// advances through them. Unlike a [Timer], it does not wait for a stuck worker, a lease or the store. It is not safe for concurrent use.
 type Timeout struct {
 	checkAt    time.Time
 	firstProbe uint64 // the lowest number of a probe that counts next; 0 until the deadline
@@ -30,7 +30,7 @@ func (t *Timeout) HasExpired(now time.Time, prober *Prober) bool {
 	if t.firstProbe == 0 {
 		t.firstProbe = prober.nextNumber()
 	}
-	for t.probesLeft > 0 && prober.checkLinkedNodes(t.firstProbe) {
+	for t.probesLeft > 0 && prober.probeAll() >= t.firstProbe {
 		t.probesLeft--
 		t.firstProbe = prober.nextNumber()
 	}
